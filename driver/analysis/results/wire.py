@@ -18,7 +18,7 @@ from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.results.final_log import find_final_terms
 from raftmon.driver.analysis.results.long_values import LongValues
 from raftmon.driver.analysis.results.recorded_keys import RespelledKeys
-from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
+from raftmon.driver.analysis.results.rule_outcomes import get_decoder_counts, is_encrypted
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.checkers.revision_reads import RevisionReads
@@ -45,7 +45,6 @@ from raftmon.monitor.raft.database.contents import (
 )
 from raftmon.monitor.raft.database.query import first_time, list_violations_by_time, read_meta
 from raftmon.monitor.raft.database.reading import open_messages
-from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.inferences import describe_doubts, describe_inferred, list_doubted
 from raftmon.monitor.raft.message import CONDITIONAL, WRITE, effect_of
 from raftmon.monitor.raft.violations import INVARIANTS
@@ -452,12 +451,11 @@ def wire_results(folder: RunFolder, history: History, workload: str, *, live: bo
     """
     path = folder.messages
     counters = folder.counters()
-    decoder_counts = ((counters.get("recorder") or {}).get("sinks") or {}).get("messages") or {}
+    decoder_counts = get_decoder_counts(counters)
     if not path.exists() or not (live or decoder_counts.get("messages")):
         return []
 
-    connection = open_store(path)
-    try:
+    with open_messages(path) as connection:
         unread_bytes = sum(int(decoder_counts.get(name) or 0) for name in ("unparsed_bytes", "hole_bytes"))
         lossy = not live and (has_gaps(counters) or not counters.get("finished"))
         codec_error = str(decoder_counts.get("unparsed_first") or "")
@@ -466,15 +464,11 @@ def wire_results(folder: RunFolder, history: History, workload: str, *, live: bo
         caveat = f"the log was not compared with the clients: {obstacle}" if has_writes else ""
         invariants = Invariants(connection, unread_bytes=unread_bytes, lossy=lossy, raised=codec_error, caveat=caveat)
 
+        results = [check_safely(invariants, history)]
         if workload in _COMPARED_WORKLOADS and not obstacle:
             complete = not (live or lossy or any(decoder_counts.get(name) for name in _MISSED))
-            return [
-                check_safely(invariants, history),
-                *_compare_with_log(folder, connection, history, workload, decoder_counts, complete=complete),
-            ]
-        return [check_safely(invariants, history)]
-    finally:
-        connection.close()
+            results += _compare_with_log(folder, connection, history, workload, decoder_counts, complete=complete)
+        return results
 
 
 def _why_log_is_not_comparable(connection: sqlite3.Connection) -> str:
