@@ -13,7 +13,8 @@ from __future__ import annotations
 
 import hashlib
 import math
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -33,24 +34,23 @@ _SLICE_US = 60.0
 def write_perfetto(rows: RunRows, target: Path, most_messages: int) -> tuple[int, int]:
     """Write a trace for Perfetto. Return (events written, messages left out because of ``most_messages``)."""
     count = 0
-    # The generator counts in this cell.
-    left_out = [0]
+    messages = rows.records("messages")
     with written_whole(target) as partial, partial.open("wb") as file:
         file.write(b'{"displayTimeUnit": "ms", "traceEvents": [\n')
-        for count, event in enumerate(trace_events(rows, most_messages, left_out), 1):
+        for count, event in enumerate(trace_events(rows, islice(messages, max(most_messages, 0))), 1):
             file.write((b"" if count == 1 else b",\n") + orjson.dumps(event))
         file.write(b"\n]}\n")
-    return count, left_out[0]
+        return count, sum(1 for _ in messages)
 
 
-def trace_events(rows: RunRows, most_messages: int, left_out: list[int]) -> Iterator[dict[str, Any]]:
-    """Yield every event of the trace. ``left_out[0]`` counts the messages beyond the limit."""
+def trace_events(rows: RunRows, messages: Iterable[dict[str, Any]]) -> Iterator[dict[str, Any]]:
+    """Yield every event of the trace. ``messages`` are those of the run's records that it shows."""
     # Metadata events ("M") name and order the three groups of tracks.
     for pid, name in _NAMES.items():
         yield {"ph": "M", "pid": pid, "tid": 0, "name": "process_name", "args": {"name": name}}
         yield {"ph": "M", "pid": pid, "tid": 0, "name": "process_sort_index", "args": {"sort_index": pid}}
     yield from _operation_events(rows)
-    yield from _message_events(rows, most_messages, left_out)
+    yield from _message_events(messages)
     yield from _fault_events(rows)
 
 
@@ -80,17 +80,11 @@ def _operation_events(rows: RunRows) -> Iterator[dict[str, Any]]:
         }
 
 
-def _message_events(rows: RunRows, most: int, left_out: list[int]) -> Iterator[dict[str, Any]]:
-    """Yield a track for each node, and for each message a slice at both ends with an arrow between them.
-
-    ``left_out[0]`` counts the messages after the first ``most``.
-    """
+def _message_events(messages: Iterable[dict[str, Any]]) -> Iterator[dict[str, Any]]:
+    """Yield a track for each node, and for each message a slice at both ends with an arrow between them."""
     slices: list[dict[str, Any]] = []
     nodes: dict[str, int] = {}
-    for number, message in enumerate(rows.records("messages"), 1):
-        if number > most:
-            left_out[0] += 1
-            continue
+    for number, message in enumerate(messages, 1):
         source = message["source"] or "?"
         target = message["target"] or "?"
         for end in (source, target):

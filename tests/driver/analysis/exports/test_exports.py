@@ -15,7 +15,7 @@ import pytest
 import raftmon
 from raftmon.driver.analysis.exports.archive import pack, unpack
 from raftmon.driver.analysis.exports.tables import TABLES, RunRows
-from raftmon.driver.analysis.exports.traces import jaeger, otlp, trace_events
+from raftmon.driver.analysis.exports.traces import jaeger, otlp, trace_events, write_perfetto
 from raftmon.driver.cli import main
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
@@ -99,17 +99,17 @@ def test_a_spreadsheet_calculates_nothing_that_a_client_wrote(folder: RunFolder,
     assert values == {(): ["=1+1"], ("--quote-formulas",): ["'=1+1"]}
 
 
-def test_a_dropped_message_has_no_arrow_in_the_trace(folder: RunFolder) -> None:
-    left_out = [0]
-    events = list(trace_events(RunRows(folder), 100, left_out))
+def test_a_dropped_message_has_no_arrow_in_the_trace(folder: RunFolder, tmp_path: Path) -> None:
+    rows = RunRows(folder)
+    events = list(trace_events(rows, rows.records("messages")))
     flows = [one for one in events if one["ph"] in "sf"]
     assert [(one["ph"], one["name"]) for one in flows] == [("s", "MsgVote"), ("f", "MsgVote")]
     assert [one["name"] for one in events if one.get("cat") == "fault"] == ["cut <n1>"]
     operations = [one for one in events if one.get("cat", "").startswith("operation")]
     assert [(one["ts"], one["dur"]) for one in operations] == [(0.0, 500_000.0), (1_000_000.0, 0.0)]
     assert all({"pid", "tid", "ph"} <= set(one) for one in events)
-    list(trace_events(RunRows(folder), 1, left_out))
-    assert left_out == [1]
+    _, left_out = write_perfetto(rows, tmp_path / "trace.json", 1)
+    assert left_out == 1
 
 
 def test_the_trace_is_one_json_document(folder: RunFolder, tmp_path: Path) -> None:
@@ -127,7 +127,8 @@ def test_no_two_messages_overlap_on_the_track_of_a_node(tmp_path: Path) -> None:
         ends = ("n1", "n2") if packet % 2 else ("n2", "n1")
         record.add(message("MsgApp", *ends, 3, at_ms=at_us / 1000, packet=packet), None, True)
     record.flush()
-    slices = [one for one in trace_events(RunRows(folder), 100, [0]) if one["ph"] == "X"]
+    rows = RunRows(folder)
+    slices = [one for one in trace_events(rows, rows.records("messages")) if one["ph"] == "X"]
     assert len(slices) == 2 * len(times_us)
     for track in {one["tid"] for one in slices}:
         spans = sorted({(one["ts"], one["ts"] + one["dur"]) for one in slices if one["tid"] == track})
