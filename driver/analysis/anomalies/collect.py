@@ -29,10 +29,10 @@ from raftmon.driver.analysis.anomalies.evidence import (
 )
 from raftmon.driver.analysis.anomalies.origins import find_origin
 from raftmon.driver.analysis.anomalies.requests import (
+    HAS_COMPACTION,
     find_aborted_transaction,
-    find_first_compaction_ns,
     find_first_defragmentation_ns,
-    find_first_snapshot_ns,
+    find_first_message_ns,
     find_revocation,
 )
 from raftmon.driver.checkers.base import Result
@@ -137,9 +137,9 @@ def collect(
         anomalies=anomalies,
         revocation=find_revocation(result, wire, log),
         aborted=find_aborted_transaction(history, involved),
-        compacted_ns=find_first_compaction_ns(wire),
+        compacted_ns=find_first_message_ns(wire, HAS_COMPACTION),
         defragmented_ns=find_first_defragmentation_ns(log),
-        snapshot_ns=find_first_snapshot_ns(wire),
+        snapshot_ns=find_first_message_ns(wire, "kind = 'MsgSnap'"),
     )
 
 

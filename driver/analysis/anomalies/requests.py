@@ -81,17 +81,8 @@ def _branches_with_past_reads(transaction: Operation) -> Iterator[bool]:
             yield not functions.isdisjoint(_WRITES)
 
 
-def find_first_compaction_ns(wire: sqlite3.Connection | None) -> int:
-    """Return when the first compaction was requested, or NEVER."""
-    return _find_first_message_ns(wire, HAS_COMPACTION)
-
-
-def find_first_snapshot_ns(wire: sqlite3.Connection | None) -> int:
-    """Return when the first snapshot was sent, or NEVER."""
-    return _find_first_message_ns(wire, "kind = 'MsgSnap'")
-
-
-def _find_first_message_ns(wire: sqlite3.Connection | None, condition: str) -> int:
+def find_first_message_ns(wire: sqlite3.Connection | None, condition: str) -> int:
+    """Return when the first message was sent that meets a condition in SQL, or NEVER."""
     if wire is None:
         return NEVER
     return int(wire.execute(f"SELECT min(time_ns) FROM messages WHERE {condition}").fetchone()[0] or NEVER)
