@@ -7,19 +7,9 @@ from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from raftmon.driver.analysis.health.causes import INDISTINGUISHABLE, Cause
+from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.incidents.record import Incident, tell_incidents
 from raftmon.driver.quantities import counted
-
-__all__ = [
-    "INDISTINGUISHABLE",
-    "NO_PROBLEM",
-    "Cause",
-    "ClusterHealth",
-    "Diagnosis",
-    "HealthFinding",
-    "InferredLeadership",
-]
 
 NO_PROBLEM = "no problem found"
 WITHOUT_PACKETS = "the packets are missing, and messages that waited in TCP look like new ones"

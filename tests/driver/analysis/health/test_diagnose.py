@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from raftmon.driver.analysis.health import diagnose
-from raftmon.driver.analysis.health.record import INDISTINGUISHABLE, Cause
+from raftmon.driver.analysis.health.causes import INDISTINGUISHABLE, Cause
 from raftmon.driver.cli import main
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
