@@ -93,7 +93,7 @@ def trace_write(source: MessageSource, name: str, query: MessageQuery, note: Cal
 
     ``name`` is KEY, KEY=VALUE, or index:N of the log.
     """
-    from raftmon.driver.analysis.messages.lookup import find_write  # imports numpy
+    from raftmon.driver.analysis.messages.writes import find_write  # imports numpy
 
     wanted = _validate_query(query, source, note)
     reader = _make_reader(query, source)
