@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.driver.serve.run_list import render_run_list
+from raftmon.driver.serve.pages import render_run_list
 from raftmon.driver.storage.index import select_runs
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 
