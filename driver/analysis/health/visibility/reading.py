@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import sqlite3
 
 from raftmon.driver.analysis.account.bursts import IS_RAFT_GROUP
 from raftmon.driver.analysis.health.columns.headers import HeaderReader
@@ -11,7 +12,6 @@ from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.members.names import KnownNames
 from raftmon.driver.analysis.health.members.network import PeerNetwork, read_network, split_into_clusters
 from raftmon.driver.analysis.health.members.roster import ETCD_PEER_PORT
-from raftmon.driver.analysis.health.visibility.formation import find_formation_ns
 from raftmon.driver.analysis.health.visibility.run import read_run
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.messages.source import MessageSource
@@ -21,6 +21,11 @@ from raftmon.monitor.raft.database.contents import find_time_span_ns, list_syste
 from raftmon.monitor.raft.database.query import read_meta
 
 _GROUPS = f"SELECT grp FROM states WHERE {IS_RAFT_GROUP} GROUP BY grp ORDER BY MAX(commit_index) DESC"
+_FIRST_OF_LEADER = "SELECT time_ns FROM messages WHERE +kind IN ('MsgApp', 'MsgHeartbeat') ORDER BY time_ns LIMIT 1"
+_VOTES_BEFORE = """
+    SELECT MAX(log_term), MAX(log_index), COUNT(action) FROM messages
+    WHERE +kind LIKE '%Vote%' AND time_ns < ?
+"""
 _LEAD_IN_S = 0.2  # before a run's first operation or fault; it has the last heartbeats of the healthy cluster
 
 
@@ -101,3 +106,14 @@ def _find_formation_s(source: MessageSource, network: PeerNetwork) -> float | No
     formed_s = (formed_ns - source.zero_ns) / 1e9
     has_dropped = any(rows and rows.period.start_s < formed_s for rows in network.undelivered.values())
     return None if has_dropped else formed_s
+
+
+def find_formation_ns(database: sqlite3.Connection, members: int) -> int | None:
+    """Return when a new cluster got its first leader, if the recording shows that and no rule acted on a vote."""
+    first = database.execute(_FIRST_OF_LEADER).fetchone()
+    if first is None:
+        return None
+    # A new log is empty, or has up to one entry of term 1 for each member.
+    log_term, log_index, treated = database.execute(_VOTES_BEFORE, (first[0],)).fetchone()
+    is_new = log_term is not None and log_term <= 1 and log_index <= members
+    return int(first[0]) if is_new and not treated else None

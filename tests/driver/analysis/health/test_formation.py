@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from raftmon.driver.analysis.health.visibility.formation import find_formation_ns
+from raftmon.driver.analysis.health.visibility.reading import find_formation_ns
 
 APPEND = (9, "MsgApp", 1, 3, "delay")
 
