@@ -16,9 +16,8 @@ from rich.filesize import decimal
 
 from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.results.final_log import find_final_terms
-from raftmon.driver.analysis.results.long_values import LongValues
-from raftmon.driver.analysis.results.recorded_keys import RespelledKeys
 from raftmon.driver.analysis.results.rule_outcomes import get_decoder_counts, is_encrypted
+from raftmon.driver.analysis.results.spellings import LongValues, RespelledKeys
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.checkers.revision_reads import RevisionReads

@@ -1,4 +1,7 @@
-"""Matches the long values of a history with log entries, of which only the first bytes and the size are recorded."""
+"""Matches the keys and values of a history with those of log entries.
+
+A key is recorded in hexadecimal unless it is printable. Of a long value, only the first bytes and the size are.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +15,7 @@ from raftmon.driver.checkers.wire.checker import same_text, written_value
 from raftmon.driver.histories.byte_text import RECORDED_BYTES, recorded_text
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import Operation
+from raftmon.monitor.raft.message import spell_as_recorded
 
 
 class _RecordedValue(NamedTuple):
@@ -107,3 +111,24 @@ class LongValues:
             return replace(operation, value=value, seen=self.name_written(key, operation.seen))
 
         return history.with_operations(list(map(rename_values, history))) if self._name_of_written else history
+
+
+class RespelledKeys:
+    """The recorded spellings of those keys of a history that are not recorded as they are."""
+
+    def __init__(self, history: History) -> None:
+        keys = {same_text(operation.key) for operation in history} - {None}
+        self._originals = {recorded: key for key in keys if (recorded := spell_as_recorded(key)) != key}
+
+        # A client may also use a key such as "0x00", which only the values distinguish from a null byte.
+        self._twins = keys & self._originals.keys()
+        writes = (operation for operation in history if operation.f in ("write", "cas")) if self._twins else ()
+        self._written = {(same_text(write.key), same_text(written_value(write))) for write in writes}
+
+    def __contains__(self, recorded: object) -> bool:
+        return recorded in self._originals
+
+    def find(self, recorded: str, value: Any) -> str:
+        """Return the history's key for an entry that writes ``value``."""
+        is_twin = recorded in self._twins and (recorded, value) in self._written
+        return recorded if is_twin else self._originals[recorded]
