@@ -86,6 +86,20 @@ class RoleChange:
         """Whether the bounds amount to one time."""
         return self.latest_ns - self.earliest_ns <= MOMENT_NS
 
+    def make_next(self, role: Role, earliest_ns: int, latest_ns: int, reason: Reason = Reason.UNKNOWN) -> RoleChange:
+        """Return the node's next change in this term, which no message shows. It ends this one if that led."""
+        return RoleChange(
+            group=self.group,
+            node=self.node,
+            role=role,
+            term=self.term,
+            earliest_ns=earliest_ns,
+            latest_ns=latest_ns,
+            last_sign_ns=earliest_ns,
+            reason=reason,
+            ends=self if self.role is Role.LEADER else None,
+        )
+
 
 class KnownRole(NamedTuple):
     """What is known of a node from a time on."""

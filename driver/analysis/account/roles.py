@@ -9,7 +9,6 @@ from __future__ import annotations
 import itertools
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from raftmon.driver.analysis.account.bursts import RESPONSES, Burst, GroupTraffic, walk_back
@@ -255,20 +254,7 @@ def _find_first_call_ns(traffic: GroupTraffic, follower: RoleChange, since_ns: i
 
 def _describe_downtime(before: RoleChange, downtime: Halt) -> Iterator[RoleChange]:
     """Yield the end of a process, and the start of the next. Both have the last term that is known."""
-
-    def change(role: Role, reason: Reason, time_ns: int) -> RoleChange:
-        return RoleChange(
-            group=before.group,
-            node=before.node,
-            role=role,
-            term=before.term,
-            earliest_ns=time_ns,
-            latest_ns=time_ns,
-            last_sign_ns=time_ns,
-            reason=reason,
-        )
-
-    down = change(Role.DOWN, Reason.ENDED, downtime.start_ns)
-    yield replace(down, ends=before) if before.role is Role.LEADER else down
+    down = before.make_next(Role.DOWN, downtime.start_ns, downtime.start_ns, Reason.ENDED)
+    yield down
     if downtime.stop_ns is not None:
-        yield change(Role.FOLLOWER, Reason.RESTARTED, downtime.stop_ns)
+        yield down.make_next(Role.FOLLOWER, downtime.stop_ns, downtime.stop_ns, Reason.RESTARTED)

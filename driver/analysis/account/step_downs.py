@@ -44,21 +44,7 @@ def _find_succession(traffic: GroupTraffic, last: RoleChange, end_ns: int) -> Ro
     if led_ns >= end_ns or (last.role is not Role.LEADER and led_ns < last.last_sign_ns):
         return None
     time_ns = max(led_ns, last.last_sign_ns, last.latest_ns)
-    superseded = _follow(last, time_ns, time_ns)
-    return replace(superseded, role=Role.SUPERSEDED, ends=last if last.role is Role.LEADER else None)
-
-
-def _follow(leader: RoleChange, earliest_ns: int, latest_ns: int) -> RoleChange:
-    return RoleChange(
-        group=leader.group,
-        node=leader.node,
-        role=Role.FOLLOWER,
-        term=leader.term,
-        earliest_ns=min(earliest_ns, latest_ns),
-        latest_ns=latest_ns,
-        last_sign_ns=min(earliest_ns, latest_ns),
-        ends=leader,
-    )
+    return last.make_next(Role.SUPERSEDED, time_ns, time_ns)
 
 
 def _find_step_down(
@@ -77,7 +63,7 @@ def _find_step_down(
     paused_ns = _measure_pauses_ns(traffic, leader.node, leader.last_sign_ns, informed_ns)
     # A process that resumes may give up its connections unread.
     latest_ns = over_ns if paused_ns and over_ns < end_ns else min(informed_ns, over_ns)
-    change = _follow(leader, leader.last_sign_ns, max(latest_ns, leader.last_sign_ns))
+    change = leader.make_next(Role.FOLLOWER, leader.last_sign_ns, max(latest_ns, leader.last_sign_ns))
     beat_ns = _measure_heartbeat_ns(traffic, leader)
     if not paused_ns:
         change.unheard_since_ns = _find_lost_majority_ns(traffic, leader, change.latest_ns, beat_ns)
