@@ -13,9 +13,8 @@ _SENT_BY_LEADER = "kind IN ('MsgApp', 'MsgHeartbeat')"
 def find_origin(wire: sqlite3.Connection, rule: str | None, witnesses: Sequence[ViolatingMessage]) -> str:
     """Return a sentence about what led to a violation. Empty if the messages do not show that."""
     senders = [(witness.source, witness.term) for witness in witnesses if witness.source is not None]
-    if (
-        not senders or _select_number(wire, "count(DISTINCT grp)", condition="1") > 1
-    ):  # the queries assume one Raft group
+    # The queries assume one Raft group.
+    if not senders or _select_number(wire, "count(DISTINCT grp)", condition="1") > 1:
         return ""
 
     first_ns = min(witness.time_ns for witness in witnesses)

@@ -89,10 +89,8 @@ class _Failover:
             text = f"the {'handover to' if self._is_transfer else 'election of'} {new.node} in term {new.term}"
             end = led
             if commit_ns := self._raft.first_commits_ns.get(new.term):
-                text, end = (
-                    f"{text}, and its first commit",
-                    TimedFact(commit_ns, f"{new.node} announced its first commit"),
-                )
+                text += ", and its first commit"
+                end = TimedFact(commit_ns, f"{new.node} announced its first commit")
             begin = lost if self._is_transfer else won
             yield Obstacle(PhaseKind.ELECTION, begin, led, text, causes, grounds=(won,))
             yield Obstacle(PhaseKind.ELECTION, led, end, text, causes, strength=Strength.HOLDS_UP)
