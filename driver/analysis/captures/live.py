@@ -25,7 +25,7 @@ from raftmon.driver.analysis.captures.reader import CapturedTraffic
 from raftmon.driver.analysis.captures.sniffer import PacketSocket
 from raftmon.driver.analysis.captures.unnamed_keys import check_unnamed_keys
 from raftmon.driver.analysis.captures.verdict import check_histories, describe_uncertain, describe_unchecked
-from raftmon.driver.checkers.base import Result, Valid, combine
+from raftmon.driver.checkers.base import BY_GRAVITY, Result, Valid, combine
 from raftmon.driver.checkers.findings import milliseconds
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.versioned_registers import late_reads
@@ -94,7 +94,7 @@ class ClientWatch:
         self._late_reads = 0
         self._max_lateness_ns = 0
         self._skipped_operations = 0
-        self._verdicts = {Valid.YES: 0, Valid.NO: 0, Valid.UNKNOWN: 0}
+        self._worst_verdict = Valid.YES
         self._first_sentences: dict[Valid, str] = {}
 
     def _handle_signal(self, number: int, _: object) -> None:
@@ -238,7 +238,7 @@ class ClientWatch:
     def _report_check(self, results: list[Result], late_ns: list[int]) -> None:
         """Report a check: one line, and the operations that no order explains."""
         verdict = combine(results)
-        self._verdicts[verdict] += 1
+        self._worst_verdict = min(self._worst_verdict, verdict, key=BY_GRAVITY.index)
         number = self._submitted_operations - self._reported_operations
         self._reported_operations = self._submitted_operations
         self._late_reads += len(late_ns)
@@ -297,11 +297,7 @@ class ClientWatch:
 
     def _decide_verdict(self) -> tuple[Valid, str]:
         """Return the worst verdict of all checks, and its reason. Skipped operations rule out *valid*."""
-        verdict = Valid.YES
-        if self._verdicts[Valid.NO]:
-            verdict = Valid.NO
-        elif self._verdicts[Valid.UNKNOWN]:
-            verdict = Valid.UNKNOWN
+        verdict = self._worst_verdict
 
         why = self._first_sentences.get(verdict, "")
         if self._skipped_operations:
