@@ -92,6 +92,7 @@ TAKING = READS | functions_with_effect("dequeue", "pop")
 """Functions that may return that there is nothing."""
 WRITES = functions_with_effect("write")
 SWAPPING = functions_with_effect("swap")
+REMOVALS = functions_with_effect("delete", "remove")
 AND_GET = "-and-get"
 """Suffix of functions that change a counter and return ``[difference, value]``."""
 COUNTING = dict.fromkeys(functions_with_effect("raise"), 1) | dict.fromkeys(functions_with_effect("lower"), -1)

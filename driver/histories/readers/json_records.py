@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from raftmon.driver.histories.functions import SWAPPING, function_named, functions_with_effect, words
+from raftmon.driver.histories.functions import REMOVALS, SWAPPING, function_named, words
 from raftmon.driver.histories.history import READABLE
 from raftmon.driver.histories.operation import FOUND
 from raftmon.driver.histories.readers.cells import json5_to_json, mended_json, value_of
@@ -68,7 +68,7 @@ def flatten_record(row: dict[str, Any]) -> dict[str, Any]:
     has_empty_response = any(row[name] == {} and name.lower() in _RESPONSE_NAMES for name in nested)
     if functions & SWAPPING and has_empty_response:
         flat.setdefault("swapped", {})  # an empty response may mean false, which Go omits
-    if FOUND in flat and FOUND not in row and not functions & functions_with_effect("delete", "remove"):
+    if FOUND in flat and FOUND not in row and not functions & REMOVALS:
         flat.pop(FOUND)  # reads show it by their value, and for writes it means nothing
     return flat
 

@@ -10,10 +10,9 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from raftmon.driver.histories.functions import READS, VOCABULARY, WRITES, functions_with_effect
+from raftmon.driver.histories.functions import READS, REMOVALS, VOCABULARY, WRITES
 
 _CONDITIONAL = frozenset(name for name, function in VOCABULARY.items() if function.answers in ("changed", "found"))
-_REMOVALS = functions_with_effect("delete", "remove")
 _UNCONDITIONAL_WRITES = WRITES | {"append"}
 
 
@@ -38,7 +37,7 @@ def find_unreported_functions(
     only_conditionals_set_it = sometimes_ok <= _CONDITIONAL
 
     if only_conditionals_set_it and always_empty & READS:
-        return always_empty - (_CONDITIONAL - _REMOVALS)
+        return always_empty - (_CONDITIONAL - REMOVALS)
     if not is_flag:
         return always_empty & observed & READS
 

@@ -17,6 +17,7 @@ from raftmon.driver.histories.functions import (
     COUNTING,
     FILLED_IN,
     READING,
+    REMOVALS,
     SWAPPING,
     TAKING,
     VOCABULARY,
@@ -61,7 +62,6 @@ _FAILURE_WORDS = re.compile(
 )
 _BOOLEAN_WORDS = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _REPORTING_PRESENCE = functions_with_effect("delete", "remove", "add", "exists", "contains")
-_REMOVING = functions_with_effect("delete", "remove")
 _RETURNING_PREVIOUS = functions_with_effect("replace", "take-out")
 REFUSED = -1
 """Outcome of an operation that certainly had no effect, because it found another value than the expected one."""
@@ -434,7 +434,7 @@ class ResultReader:
             self._fields.events.complain(self._fields.lines[row], problem, READABLE)
         if outcome == REFUSED or (changed is False and meaning != "found"):
             return FAIL, None, {}
-        if changed is False and f in _REMOVING and self._fields.sent[row] is not None and value is None:
+        if changed is False and f in REMOVALS and self._fields.sent[row] is not None and value is None:
             return FAIL, None, {}  # a removal that names a value, and removed nothing
 
         if value is None and meaning == "previous" and self._expected is not None:

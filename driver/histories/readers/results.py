@@ -23,6 +23,7 @@ from raftmon.driver.histories.functions import (
     FILLED_IN,
     MUTATING,
     READING,
+    REMOVALS,
     SWAPPING,
     TAKING,
     VOCABULARY,
@@ -60,7 +61,6 @@ _FAILING_WITH_FALSE = functions_with_effect("swap", "lock", "enqueue", "push", "
 """Functions that changed nothing if their result is false."""
 _DELETES = functions_with_effect("delete")
 _MEMBERSHIP_TESTS = functions_with_effect("exists", "contains")
-_REMOVALS = functions_with_effect("remove", "delete")
 
 Ends = Sequence[tuple[int, int]]
 """Rows of the invocations and completions of successful operations."""
@@ -429,7 +429,7 @@ def _interpret_removals(events: Events, f: Integers, name: str, calls: Integers,
     so its result false states only that the key did not have that value.
     """
     effect = VOCABULARY[name].does
-    if name not in _REMOVALS or not _are_conditional_removals(events, ends):
+    if name not in REMOVALS or not _are_conditional_removals(events, ends):
         return effect, ends
     if effect == "remove" and all(events.value[call] is not None for call in calls):
         return "withdraw", ends  # the effect of compare-and-delete
@@ -627,7 +627,7 @@ def _record_presence(events: Events, name: str, ends: Ends) -> None:
     results = [events.value[completion] for _, completion in ends]
     names = events.f_names.objects
     result_types = set(map(type, results))
-    has_removals = name in _REMOVALS or "remove" in names
+    has_removals = name in REMOVALS or "remove" in names
     are_numeric_flags = has_removals and result_types == {int} and set(results) <= {0, 1}
     if result_types != {bool} and not are_numeric_flags:
         return
