@@ -47,7 +47,6 @@ class NodeProgress:
     acknowledged_ns: int | None = None
     committed_ns: int | None = None
     is_author: bool = False
-    failed_attempts: int = 0
     attempts: int = field(default=0, compare=False)
     append: sqlite3.Row | None = field(default=None, compare=False)
     acknowledgement: sqlite3.Row | None = field(default=None, compare=False)
@@ -138,9 +137,7 @@ class WriteTrace:
         # The message may bring the entry to a follower that still lacks it.
         in_snapshot = (message["snapshot_index"] or 0) >= index
         if (in_snapshot or self._carries_index(message)) and follower.acknowledged_ns is None:
-            if arrived_ns is None:
-                follower.failed_attempts += 1
-            elif follower.received_ns is None or arrived_ns < follower.received_ns:
+            if arrived_ns is not None and (follower.received_ns is None or arrived_ns < follower.received_ns):
                 follower.received_ns = arrived_ns
                 follower.append = message
             follower.attempts += 1

@@ -38,7 +38,7 @@ def test_a_node_that_lost_the_append_neither_has_the_entry_nor_commits_it(tmp_pa
 
     assert [step.message["id"] for step in trace.steps] == [1, 2, 4, 5]
     assert trace.nodes["n2"] == NodeProgress(MILLISECOND_NS, 4 * MILLISECOND_NS, 5 * MILLISECOND_NS)
-    assert trace.nodes["n3"] == NodeProgress(failed_attempts=1)
+    assert trace.nodes["n3"] == NodeProgress()
 
 
 @pytest.mark.parametrize(("delay_ms", "received_ms"), [(5, 15), (50, 20)])
