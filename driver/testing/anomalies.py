@@ -11,8 +11,7 @@ from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Precondition
 from raftmon.driver.analysis.anomalies.requests import HAS_COMPACTION
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken
-from raftmon.driver.testing.sightings import Sighting, record_sighting
+from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken, Sighting, record_sighting
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up

@@ -1,10 +1,10 @@
-"""The ways in which a test with a cluster ends, and the line that reports what happened in it."""
+"""The ways in which a test with a cluster ends, and the notes and sightings that report what happened in it."""
 
 from __future__ import annotations
 
 import enum
 from collections.abc import Callable
-from typing import NoReturn
+from typing import NamedTuple, NoReturn
 
 import pytest
 
@@ -84,8 +84,23 @@ def not_applicable(reason: str) -> NoReturn:
     pytest.skip(reason)
 
 
-# A process runs one test at a time, and the plugin takes the notes after each of its phases.
+class Sighting(NamedTuple):
+    """An anomaly with this ``symptom`` in a test of ``feature``. It has plain values, because reports are serialized.
+
+    ``bug`` is the name or else the link of the known bug that explains it, and empty if none does. The server's
+    ``version`` is set only for a known bug. From these records, ``raftmon test`` tells each distinct bug once.
+    """
+
+    feature: str
+    symptom: str
+    sentence: str
+    bug: str = ""
+    version: str = ""
+
+
+# A process runs one test at a time, and the plugin takes the notes and the sightings after each of its phases.
 _notes: list[Callable[[], str]] = []
+_sightings: list[Sighting] = []
 
 
 def note(text: str) -> None:
@@ -103,3 +118,15 @@ def take_notes() -> list[str]:
     notes = [describe() for describe in _notes]
     _notes.clear()
     return notes
+
+
+def record_sighting(sighting: Sighting) -> None:
+    """Add a sighting to the running test's result."""
+    _sightings.append(sighting)
+
+
+def take_sightings() -> list[Sighting]:
+    """Return the sightings since the last call."""
+    sightings = list(_sightings)
+    _sightings.clear()
+    return sightings

@@ -6,8 +6,7 @@ from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import make_judge
 from raftmon.driver.testing.observed_cluster import ObservedCluster
-from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken
-from raftmon.driver.testing.sightings import Sighting, record_sighting
+from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken, Sighting, record_sighting
 
 
 def report_parting_crashes(cluster: TestCluster) -> None:

@@ -20,12 +20,13 @@ from raftmon.driver.testing.outcomes import (
     NeverEntered,
     NotSetUp,
     RuleBroken,
+    Sighting,
     Undecided,
     find_failed_request,
     take_notes,
+    take_sightings,
 )
 from raftmon.driver.testing.selection import uses_fixture
-from raftmon.driver.testing.sightings import Sighting, take_sightings
 from raftmon.setup.errors import InputError, NotFormed, RaftmonError
 from raftmon.setup.util.shell_commands import shorten_path
 

@@ -16,8 +16,7 @@ from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.driver.testing.features import FeatureSet, features_of, lacks_features, make_judge, scale_limit_s
 from raftmon.driver.testing.judging import select_counting
-from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken
-from raftmon.driver.testing.sightings import take_sightings
+from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken, take_sightings
 from raftmon.setup.errors import InputError
 from tests.support.command_line import raftmon
 

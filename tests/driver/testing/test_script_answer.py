@@ -7,12 +7,11 @@ import pytest
 
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
 from raftmon.driver.testing import script_screen
-from raftmon.driver.testing.outcomes import Ending
+from raftmon.driver.testing.outcomes import Ending, Sighting
 from raftmon.driver.testing.reports import Summary
 from raftmon.driver.testing.script_answer import TestedServer, format_answer
 from raftmon.driver.testing.script_output import EarlierFindings, format_test, format_totals
 from raftmon.driver.testing.script_screen import ScriptScreen
-from raftmon.driver.testing.sightings import Sighting
 
 OLD = TestedServer("etcd", "etcd@3.5.2", "3.5.2", KNOWN_BUGS, "quotas")
 NESTED = Sighting("authentication", "nested write permitted", "n1 is wrong", "etcd-nested-txn", "3.5.2")
