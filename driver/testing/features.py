@@ -15,13 +15,14 @@ from typing import Any, Protocol, TypeVar
 from raftmon.adapters.api_spec import NotDone
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 from raftmon.driver.run.cluster.user_rules import RuleWatch
 from raftmon.driver.testing.anomalies import AnomalyJudge
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.first_try import REQUEST_ERRORS, first_try
 from raftmon.driver.testing.observed_cluster import ObservedCluster
-from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable
+from raftmon.driver.testing.outcomes import HasKnownBug, NotSetUp, RuleBroken, Sighting, not_applicable, record_sighting
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name
@@ -211,6 +212,28 @@ def require_no_crash(cluster: TestCluster, failure: str) -> None:
     """Raise RuleBroken with ``failure`` and its cause if a node has crashed."""
     if isinstance(cluster.inner, ObservedCluster) and (crashes := cluster.inner.crashes()):
         raise RuleBroken(f"{failure}, because {crashes[0]['sentence']}")
+
+
+def report_parting_crashes(cluster: TestCluster) -> None:
+    """Report the known bugs by which a member crashes when it is removed. Such a crash does not stop the test.
+
+    Raises HasKnownBug if there was one, or RuleBroken if the server's version should not have its bug.
+    """
+    if not isinstance(cluster.inner, ObservedCluster) or not (crashes := cluster.inner.take_parting_crashes()):
+        return
+
+    versions = make_judge(cluster, "").read_versions()
+    messages = []
+    for bug, death in crashes:
+        sentence = f"when it was removed, {death.describe_with_log()}"
+        version = next(filter(bug.may_affect, versions), None)
+        if version is None:
+            raise RuleBroken(sentence)
+        record_sighting(Sighting("", bug.name, sentence, bug.name, version))
+        cluster.activity.known_bugs[bug.name] = bug.to_row()
+        cluster.activity.required_checks.add(RECOVERY)
+        messages.append(f"{bug.link} (version {version})\n{sentence}")
+    raise HasKnownBug("\n".join(messages))
 
 
 def await_result(cluster: TestCluster, ask: Callable[[], T | None], missing: str, error: type = NotSetUp) -> T:

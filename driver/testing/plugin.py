@@ -130,7 +130,7 @@ def _conclude(item: pytest.Item) -> None:
     if raft is not None and raft.cluster.thorough and not raft.has_recovered:
         raft.heal_at_end()
     if _CLUSTER in item.stash:
-        from raftmon.driver.testing.parting_crashes import report_parting_crashes
+        from raftmon.driver.testing.features import report_parting_crashes
 
         report_parting_crashes(item.stash[_CLUSTER])
 
