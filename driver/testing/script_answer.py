@@ -1,22 +1,29 @@
-"""The last lines of ``raftmon test``: what was not tested, which bugs the server has shown, and which it may have."""
+"""The last lines of ``raftmon test``: what was not tested, which bugs the server has shown, and which it may have.
+
+They also name the user's settings that the tests of each script have replaced with their own.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 import pytest
 
+from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, known_bugs_of
 from raftmon.driver.quantities import counted, enumerated
 from raftmon.driver.testing.features import features_of
+from raftmon.driver.testing.options import DEFAULT_NODES, cluster_options
 from raftmon.driver.testing.outcomes import UNDECIDED, Ending
 from raftmon.driver.testing.reports import Summary
 from raftmon.driver.testing.script_output import FEATURES_SCRIPT, EarlierFindings, OutputLine, script_of, title_of
+from raftmon.driver.testing.start import choose_adapter
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.shell_commands import format_command
@@ -145,3 +152,29 @@ def _format_failures(summaries: Summaries) -> Iterator[str]:
         yield f"  {text}" + (f" (also in {counted(count, 'test')} with events)" if count else "")
     if len(repeats) > _MOST_FAILURES:
         yield f"  and {len(repeats) - _MOST_FAILURES} more"
+
+
+def _list_settings(options: Mapping[str, Any]) -> dict[str, object]:
+    adapter, _ = choose_adapter(options)
+    settings = hooks(adapter).server_settings
+    values: dict[str, object] = dict(settings.list_values()) if settings else {}
+    nodes = options["nodes"](adapter) if callable(options["nodes"]) else options["nodes"]
+    return values if nodes == DEFAULT_NODES else {**values, "--nodes": nodes}
+
+
+def format_replaced(tests: Sequence[pytest.Item]) -> Iterator[str]:
+    """Yield a heading and a line for each script in which a test ran without one of the user's settings."""
+    replaced: dict[str, Counter[str]] = defaultdict(Counter)
+    with contextlib.suppress(RaftmonError):  # the tests have reported it
+        if not tests or not (given := _list_settings(cluster_options(tests[0].session))):
+            return
+        for test in tests:
+            used = _list_settings(cluster_options(test))
+            if names := [name for name in given if used.get(name) != given[name]]:
+                replaced[script_of(test)].update(names)
+
+    if replaced:
+        yield "your settings that tests replaced:"
+    totals = Counter(map(script_of, tests))
+    for script, counts in replaced.items():
+        yield f"  {script}: " + ", ".join(f"{name} in {count} of {totals[script]}" for name, count in counts.items())
