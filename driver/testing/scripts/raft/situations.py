@@ -10,11 +10,13 @@ from dataclasses import dataclass, replace
 from typing import NoReturn
 
 from raftmon.adapters.hooks import CRASH, why_not_survived
+from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.testing.outcomes import RuleBroken, not_applicable, note
 from raftmon.driver.testing.steering.conditions import ASKS, FOLLOWS, LEADS, accepted, pre_votes, replication, votes
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.pending import Proposal
+from raftmon.monitor.raft.conformance.majorities import HALF_BY_DESIGN
 
 _BISECTION_MARGIN = 24  # a leader may round the middle of its log down
 NS_PER_S = 1_000_000_000
@@ -202,6 +204,16 @@ def find_commit(raft: TestRaft, leader: str, write: Proposal) -> str | None:
     if raft.sent(f"source {leader} {LEADS} commit >= {write.index}", after=write.append.time_ns - 1):
         return f"{leader} committed entry {write.index}"
     return None
+
+
+def count_nodes_with_quorum_of_three(adapter: object) -> int:
+    """Return the size of the smallest cluster in which a commit needs three nodes."""
+    return 5 if traits_of(adapter).commits_with_half else 4
+
+
+def suggest_half(raft: TestRaft) -> str:
+    """Return a further line for the row of a commit by two nodes. It names the trait that would allow that."""
+    return "" if raft.traits.commits_with_half else f"\n{HALF_BY_DESIGN}"
 
 
 def check_too_few_copies(raft: TestRaft, follower: str, which: str, advice: str = "") -> None:

@@ -11,13 +11,14 @@ from raftmon.adapters.capabilities import Inspect
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.testing.load import has_operation
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
-from raftmon.driver.testing.scripts.raft.quorums import count_nodes_with_quorum_of_three, suggest_half
 from raftmon.driver.testing.scripts.raft.situations import (
+    count_nodes_with_quorum_of_three,
     leave_orphans,
     need_in_office,
     need_orphans,
     replicate_to,
     require_all_vote,
+    suggest_half,
 )
 from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
 from raftmon.driver.testing.steering.conditions import (

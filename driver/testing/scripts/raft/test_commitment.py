@@ -7,7 +7,6 @@ from collections.abc import Callable
 import pytest
 
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
-from raftmon.driver.testing.scripts.raft.quorums import count_nodes_with_quorum_of_three, suggest_half
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
     Orphans,
@@ -16,6 +15,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
     begin_orphans,
     check_too_few_copies,
     commit_in_new_term,
+    count_nodes_with_quorum_of_three,
     count_padding,
     find_commit,
     is_lost,
@@ -24,6 +24,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
     need_orphans,
     replicate_to,
     require_all_vote,
+    suggest_half,
     take_over,
 )
 from raftmon.driver.testing.steering.conditions import (

@@ -14,13 +14,13 @@ from raftmon.driver.testing.scripts.raft.members import (
     check_half_elects_nobody,
     lacks_members,
 )
-from raftmon.driver.testing.scripts.raft.quorums import suggest_half
 from raftmon.driver.testing.scripts.raft.situations import (
     check_too_few_copies,
     commit_in_new_term,
     find_commit,
     need_in_office,
     replicate_to,
+    suggest_half,
 )
 from raftmon.driver.testing.steering.conditions import (
     LEADS,
