@@ -269,6 +269,12 @@ def require_late_delivery(raft: TestRaft) -> None:
         not_applicable(f"{raft.codec.name} pairs requests and responses in order, so none arrives late")
 
 
+def require_concurrent_writes(raft: TestRaft) -> None:
+    """End the test as not applicable if a leader appends a write only when the previous one is committed."""
+    if not raft.traits.concurrent_writes:
+        not_applicable("a leader has at most one uncommitted write")
+
+
 def require_pre_vote(raft: TestRaft) -> None:
     """End the test if the system has no pre-vote."""
     if raft.has_pre_vote:

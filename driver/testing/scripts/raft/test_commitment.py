@@ -24,6 +24,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
     need_orphans,
     replicate_to,
     require_all_vote,
+    require_concurrent_writes,
     suggest_half,
     take_over,
 )
@@ -70,8 +71,7 @@ def test_commit_needs_majority(raft: TestRaft) -> None:
 
 def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
     """An acknowledgement covers only the entries of its append, not later ones (figure 2, matchIndex)."""
-    if not raft.traits.concurrent_writes:
-        not_applicable("a leader has at most one uncommitted write")
+    require_concurrent_writes(raft)
     leader, follower, third = raft.nodes
     acks = f"{follower}->{leader} MsgAppResp index > {raft.index}"
     late = raft.hold(acks, 1)
@@ -216,8 +216,7 @@ def _prepare_old_entries(raft: TestRaft) -> tuple[int, int, str]:
 def test_old_ack_not_counted(raft: TestRaft) -> None:
     """A leader ignores acknowledgements from an earlier term, whether remembered or delivered late (figure 2, 3.3)."""
     require_all_vote(raft)
-    if not raft.traits.concurrent_writes:
-        not_applicable("a leader has at most one uncommitted write")
+    require_concurrent_writes(raft)
     leader, stale, second, *others = raft.nodes
     acks = f"{stale}->{leader} MsgAppResp"
 
@@ -297,8 +296,7 @@ def _overwrite_by_successor(raft: TestRaft, orphans: Orphans, append: Message) -
 
 def test_self_overwritten_write_not_acknowledged(raft: TestRaft) -> None:
     """A leader that is elected again does not acknowledge an old write for its new entry at that index (figure 2)."""
-    if not raft.traits.concurrent_writes:
-        not_applicable("a leader has at most one uncommitted write")
+    require_concurrent_writes(raft)
     _check_unacknowledged(raft, _STALE_ENTRIES, _overwrite_by_itself)
 
 

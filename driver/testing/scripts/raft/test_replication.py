@@ -14,6 +14,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
     leave_orphans,
     need_orphans,
     replicate_to,
+    require_concurrent_writes,
     require_late_delivery,
 )
 from raftmon.driver.testing.steering.conditions import (
@@ -49,8 +50,7 @@ def test_gap_refused(raft: TestRaft) -> None:
 
 def test_previous_term_checked(raft: TestRaft) -> None:
     """A follower refuses an append if the preceding entry's term does not match (figure 2, AppendEntries 2)."""
-    if not raft.traits.concurrent_writes:
-        not_applicable("a leader has at most one uncommitted write")
+    require_concurrent_writes(raft)
     orphans = leave_orphans(raft, _ORPHANS + count_padding(raft))
     follower, second, leader = raft.nodes
 
@@ -101,8 +101,7 @@ def test_conflict_truncated(raft: TestRaft) -> None:
 def test_late_append_cuts_nothing(raft: TestRaft) -> None:
     """A follower leaves its log unchanged if it already has an append's entries (figure 2, AppendEntries 3 and 4)."""
     require_late_delivery(raft)
-    if not raft.traits.concurrent_writes:
-        not_applicable("a leader has at most one uncommitted write")
+    require_concurrent_writes(raft)
     leader, follower, _ = raft.nodes
 
     # The follower must not learn of a commit, because some ignore all appends below their commit index.

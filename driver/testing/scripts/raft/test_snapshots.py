@@ -17,6 +17,7 @@ from raftmon.driver.testing.scripts.raft.members import (
 from raftmon.driver.testing.scripts.raft.situations import (
     explain_failure,
     need_in_office,
+    require_concurrent_writes,
     require_late_delivery,
 )
 from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
@@ -150,8 +151,7 @@ def test_old_leaders_snapshot_refused(raft: TestRaft) -> None:
 def test_snapshot_keeps_later_entries(raft: TestRaft) -> None:
     """A follower whose log has the last entry of a snapshot keeps the entries after it (figure 5.3, step 6)."""
     require_late_delivery(raft)
-    if not raft.traits.concurrent_writes:
-        not_applicable("a leader has at most one uncommitted write")
+    require_concurrent_writes(raft)
     leader, follower, third = raft.nodes
     heartbeats = raft.heartbeats(leader)
     responses = f"{follower}->{leader} MsgAppResp"

@@ -24,6 +24,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
     need_orphans,
     replicate_to,
     require_all_vote,
+    require_concurrent_writes,
     require_late_delivery,
     require_pre_vote,
     stand_in_one_term,
@@ -229,8 +230,7 @@ def test_vote_for_shorter_newer_log(raft: TestRaft) -> None:
 
 def _diverge(raft: TestRaft) -> Message:
     """Give the first node a longer log, and the second one a later last term. Return the second one's request."""
-    if not raft.traits.concurrent_writes:
-        not_applicable("a leader has at most one uncommitted write")
+    require_concurrent_writes(raft)
     orphans = leave_orphans(raft, _ORPHANS, in_one_term=True)
     _, newer, third = raft.nodes
 
