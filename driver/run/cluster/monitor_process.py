@@ -1,9 +1,10 @@
-"""The monitor's process: starts and stops it, and reports why it died."""
+"""The monitor's process: starts and stops it, shows its lines about rules, and reports why it died."""
 
 from __future__ import annotations
 
 import contextlib
 import os
+import select
 import subprocess
 import threading
 import time
@@ -12,7 +13,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from raftmon.driver.run.cluster.options import ClusterOptions
-from raftmon.driver.run.cluster.rule_lines import RuleLines
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.control.client import MonitorClient, MonitorGone, wait_until_ready
@@ -37,6 +37,48 @@ STILL_S = 10.0
 _GRACE_NS = 1_000_000_000
 _TAIL_CHARACTERS = 2000
 _END_S = 10.0  # between the monitor's last response and its end
+
+_READ_BYTES = 1 << 16
+
+
+class RuleLines:
+    """A pipe for the monitor's lines about rules in Python: their output, their errors and their reloads.
+
+    The lines go to ``show``. The monitor gets the end ``writer``.
+    """
+
+    def __init__(self, show: Callable[[str], None]) -> None:
+        self._show = show
+        self._reader, self.writer = os.pipe()
+        os.set_blocking(self._reader, False)
+        self._unfinished = b""
+        self._is_open = True
+        self._lock = threading.Lock()
+        self._thread = threading.Thread(target=self._follow, name="rule-lines", daemon=True)
+
+    def follow(self) -> None:
+        """Show the lines on a thread as they arrive, until the monitor has ended. Later calls do nothing."""
+        if self._thread.ident is None:
+            self._thread.start()
+
+    def _follow(self) -> None:
+        poller = select.poll()
+        poller.register(self._reader, select.POLLIN)
+        while self._is_open:
+            poller.poll()
+            self.show_new()
+        os.close(self._reader)
+
+    def show_new(self) -> None:
+        """Show the lines that have arrived, without waiting for more."""
+        with self._lock, contextlib.suppress(BlockingIOError):
+            while self._is_open:
+                data = os.read(self._reader, _READ_BYTES)
+                self._is_open = bool(data)
+                *lines, self._unfinished = (self._unfinished + data).split(b"\n")
+                for line in lines:
+                    with contextlib.suppress(OSError, ValueError):  # the terminal is gone
+                        self._show(line.decode(errors="replace"))
 
 
 class MonitorProcess:

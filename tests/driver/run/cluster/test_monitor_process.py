@@ -13,9 +13,8 @@ from unittest.mock import Mock
 import pytest
 
 from raftmon.driver.run.cluster import monitor_process
-from raftmon.driver.run.cluster.monitor_process import MonitorProcess
+from raftmon.driver.run.cluster.monitor_process import MonitorProcess, RuleLines
 from raftmon.driver.run.cluster.options import ClusterOptions
-from raftmon.driver.run.cluster.rule_lines import RuleLines
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorGone, wait_until_ready
 from raftmon.monitor.fidelity import DRIVER, MONITOR, Heartbeats

@@ -4,7 +4,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from raftmon.driver.run.cluster.rule_lines import RuleLines
+from raftmon.driver.run.cluster.monitor_process import RuleLines
 
 
 @pytest.mark.parametrize("error", [None, BrokenPipeError], ids=["terminal", "closed terminal"])
