@@ -15,8 +15,8 @@ import secrets
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import until_full
+from raftmon.driver.cli.findings import parse_fault_kinds, print_exploration
 from raftmon.driver.cli.run_options import add_run_options, config_of
-from raftmon.driver.cli.search_faults import parse_fault_kinds, print_exploration
 from raftmon.driver.search.faults.config import CONFIRM, TRIAL_S, FaultSearchConfig
 from raftmon.driver.search.faults.runner import search_faults
 from raftmon.setup.errors import InputError

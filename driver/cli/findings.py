@@ -1,4 +1,4 @@
-"""Prints the findings of ``raftmon search`` and ``explore`` in one format."""
+"""What ``raftmon search`` and ``explore`` share: the list of faults, and one format for their findings."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftmon.driver.quantities import counted
+from raftmon.driver.search.faults.config import FaultSearchResult, FoundViolation
 from raftmon.driver.search.incidents import SearchIncident
+from raftmon.driver.trials.matrix import split_list
 from raftmon.setup.util.shell_commands import format_command
 
 
@@ -46,3 +48,34 @@ def print_incidents(incidents: Iterable[SearchIncident]) -> None:
         if run is not None:
             lines = [("run", run), ("next", format_command("raftmon", "messages", run, "--stats"))]
         print_finding(incident["kind"], incident["sentence"], lines)
+
+
+def parse_fault_kinds(text: str | None) -> tuple[str, ...] | None:
+    """Return the entries of ``--faults``, or None if it was not given."""
+    # With the exact name of the option, ``split_list`` would join a+b to a schedule, as a sweep needs it.
+    return None if text is None else split_list(text, "--faults ")
+
+
+def print_exploration(result: FaultSearchResult) -> None:
+    """Print the number of trials, the violations and the incidents."""
+    # The curve has (seconds, states) per trial. The search's total time would also include the repeats of findings.
+    last_trial_s = result.curve[-1][0] if result.curve else 0.0
+    print(headline(result.trials, last_trial_s, result.states, result.new, result.corpus))
+
+    for violation in result.findings:
+        _print_violation(violation)
+    print_incidents(result.incidents)
+    if not result.findings and not result.incidents:
+        print("no violation was found")
+
+
+def _print_violation(violation: FoundViolation) -> None:
+    """Print a violation with its schedule, how often it showed again, its folders, and the command to shrink it."""
+    lines = [("schedule", violation.schedule), ("after", f"{violation.seconds:.0f} s, in trial {violation.trial}")]
+    if violation.of:
+        lines.append(("again", f"{violation.again} of {violation.of} runs of its own"))
+    lines.append(("run", violation.path))
+    if violation.cluster is not None:
+        lines.append(("cluster", violation.cluster))
+    lines.append(("next", format_command("raftmon", "shrink", violation.path)))
+    print_finding(violation.verdict, violation.sentence, lines)

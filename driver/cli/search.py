@@ -24,8 +24,7 @@ from raftmon.adapters.options import system_option
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import StoreRoom
-from raftmon.driver.cli.findings import SearchReport
-from raftmon.driver.cli.search_faults import parse_fault_kinds, print_exploration
+from raftmon.driver.cli.findings import SearchReport, parse_fault_kinds, print_exploration
 from raftmon.driver.cli.search_messages import search_orders
 from raftmon.driver.cli.search_programs import search_programs
 from raftmon.driver.search.api.spec_loader import plays_programs
