@@ -254,15 +254,14 @@ def plan_faults(
     text = text.strip()
     if text in ("", "none"):
         return []
-    if has_suffix(text, ".toml"):
-        planned = _from_toml(Path(text), kind_of, run_s)
-        check_triggers(planned, hosts=())
-        return sorted(planned, key=lambda fault: fault.start_s)
     if text == "random":
         return _random_plan(random_from, run_s, mtbf_s, Random(f"{seed}/faults"))
 
-    entries = _share_intervals([entry for entry in parts_of(text) if entry], kind_of)
-    planned = [_plan_entry(entry, index, len(entries), kind_of, run_s) for index, entry in enumerate(entries)]
+    if has_suffix(text, ".toml"):
+        planned = _from_toml(Path(text), kind_of, run_s)
+    else:
+        entries = _share_intervals([entry for entry in parts_of(text) if entry], kind_of)
+        planned = [_plan_entry(entry, index, len(entries), kind_of, run_s) for index, entry in enumerate(entries)]
     check_triggers(planned, hosts=())
     return sorted(planned, key=lambda fault: fault.start_s)
 
