@@ -32,9 +32,9 @@ def seconds(name: str, option: str, text: str) -> float:
     return duration_s(text, f"--fault {name}({option}=)")
 
 
-def _parse_interval(name: str, option: str, text: str) -> float:
-    if (every_s := seconds(name, option, text)) < _SHORTEST_INTERVAL_S:
-        raise InputError(f"--fault {name}: {option}={text} is too often: give 50ms or more")
+def _parse_every(name: str, text: str) -> float:
+    if (every_s := seconds(name, "every", text)) < _SHORTEST_INTERVAL_S:
+        raise InputError(f"--fault {name}: every={text} is too often: give 50ms or more")
     return every_s
 
 
@@ -141,7 +141,7 @@ def on_member(fault: Callable[[str, str], Fault], summary: str) -> FaultKind:
 
 def _api_fault_factory(operation: str, selector: str = "leader") -> Callable[..., Fault]:
     def make(name: str, node: str = selector, every: str = "") -> Fault:
-        return ApiFault(name, operation, node, _parse_interval(name, "every", every) if every else None)
+        return ApiFault(name, operation, node, _parse_every(name, every) if every else None)
 
     return make
 
@@ -152,15 +152,13 @@ def _move_leader(name: str, to: str, every: str) -> Fault:
     return _api_fault_factory("move-leader")(name, to, every)
 
 
-def api_kind(operation: str, summary: str, node: str | None, selects: str = "node", least_nodes: int = 1) -> FaultKind:
+def api_kind(operation: str, summary: str, node: str | None, selects: str = "node") -> FaultKind:
     """Declare a fault that calls an operation of the system's own API.
 
     ``node`` is the default of its option ``node``. If that is None, there is no such option, and the leader is asked.
     """
     node_option = {} if node is None else {"node": FaultOption(node, "the node that gets the request", selects)}
-    return FaultKind(
-        _api_fault_factory(operation), summary, {**node_option, **_EVERY}, leader=node is None, least_nodes=least_nodes
-    )
+    return FaultKind(_api_fault_factory(operation), summary, {**node_option, **_EVERY}, leader=node is None)
 
 
 def partition(summary: str, *, least_nodes: int = 2, **properties: Any) -> FaultKind:
@@ -260,7 +258,7 @@ def clock_drift(name: str, node: str, rate: str, clock: str) -> Fault:
 def clock_strobe(name: str, node: str, by: str, every: str) -> Fault:
     """Return a fault that makes clocks jump back and forth."""
     offset_s = _parse_offset_s(name, by)
-    every_s = _parse_interval(name, "every", every)
+    every_s = _parse_every(name, every)
     words = f"back and forth by {offset_s:+g} s every {every}"
 
     def offset_at(elapsed_s: float) -> float:

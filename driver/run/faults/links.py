@@ -16,6 +16,7 @@ from raftmon.driver.quantities import counted
 from raftmon.driver.run.cluster.first_act import collect_acts, note_act
 from raftmon.driver.run.faults import grudges
 from raftmon.driver.run.faults.base import (
+    ROLES,
     Background,
     Effect,
     Receipt,
@@ -43,7 +44,6 @@ CUT_MECHANISMS = {"drop": (Mechanism.LOSS,), "reject": (Mechanism.REJECT,), AT_S
 _IMPLAUSIBLE = 1e-6
 """If a random fault spares all packets, and that is less likely than this, the fault did not work."""
 _JAM_S = 600
-_ROLES = ("follower", "leader")
 _PACKET_OUTCOMES = {
     "delay": "delayed",
     "loss": "lost",
@@ -318,10 +318,10 @@ class Cut(Partition):
     def available(self, target: Target) -> str | None:
         """See ``Fault``. Raises InputError if a link refers to an unknown host."""
         names_client = any(host.name in self._ends for host in target.topology.clients)
-        if len(target.topology.nodes) == 1 and not (names_client and self._ends.isdisjoint(_ROLES)):
+        if len(target.topology.nodes) == 1 and not (names_client and self._ends.isdisjoint(ROLES)):
             return f"{self.name} needs at least 2 nodes; this cluster has 1"
 
-        known = {host.name for host in target.topology.hosts()} | set(_ROLES)
+        known = {host.name for host in target.topology.hosts()} | set(ROLES)
         if unknown_hosts := self._ends - known:
             available = ", ".join(sort_numerically(known))
             raise InputError(f"--fault {self.name}: there is no host {min(unknown_hosts)} (available: {available})")
@@ -330,7 +330,7 @@ class Cut(Partition):
     def _resolve_roles(self, target: Target, random: Random) -> frozenset[Link]:
         """Return the links, with the names of nodes in place of ``leader`` and ``follower``."""
         roles: dict[str, str] = {}
-        if not self._ends.isdisjoint(_ROLES):
+        if not self._ends.isdisjoint(ROLES):
             (leader,), others = _leader_and_others(target)
             roles = {"leader": leader, "follower": choose_follower(others, target, random)}
 
