@@ -213,9 +213,7 @@ def place_wan(topology: Topology, quality: Quality, argument: str = "") -> Place
         elif at_same_distance:
             qualities[link] = quality
         else:
-            qualities[link] = Quality(
-                one_way_ms(source_site, target_site), quality.jitter_ms, quality.loss_percent, quality.rate_kbit_s
-            )
+            qualities[link] = replace(quality, latency_ms=one_way_ms(source_site, target_site))
 
     return _make_placement(topology, qualities, sites)
 
