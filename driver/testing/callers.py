@@ -11,6 +11,8 @@ from pathlib import Path
 from types import FrameType
 from typing import NamedTuple
 
+from raftmon.setup.util.shell_commands import shorten_path
+
 _DRIVER = Path(__file__).resolve().parents[1]
 _OWN_FOLDERS = (_DRIVER, _DRIVER.with_name("adapters"))
 
@@ -22,8 +24,7 @@ class Place(NamedTuple):
     line: int
 
     def __str__(self) -> str:
-        path = Path(self.file)
-        return f"{path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path}:{self.line}"
+        return f"{shorten_path(Path(self.file))}:{self.line}"
 
 
 @functools.cache
