@@ -8,7 +8,7 @@ import subprocess
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -319,10 +319,6 @@ class ClientFleet:
                 if stream is not None and host.ended.wait(1):
                     with contextlib.suppress(OSError):
                         stream.close()
-
-    def pids(self) -> Sequence[int]:
-        """Return the pids of the processes, in the order of the hosts."""
-        return [host.process.pid for host in self._hosts]
 
     def _broadcast(self, order: dict[str, Any]) -> None:
         self._check()

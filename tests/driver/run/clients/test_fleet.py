@@ -35,8 +35,12 @@ def fleets(tmp_path):
     yield make
     for fleet in made:
         fleet.close()
-        for pid in fleet.pids():
+        for pid in list_pids(fleet):
             assert not os.path.exists(f"/proc/{pid}")
+
+
+def list_pids(fleet):
+    return [host.process.pid for host in fleet._hosts]
 
 
 def run(fleet, duration_s=0.3):
@@ -180,7 +184,7 @@ def test_a_host_that_is_killed_is_an_error_with_its_name(fleets):
     fleet.start()
     fleet.wait_connected()
     fleet.begin(time.monotonic_ns(), 60)
-    os.kill(fleet.pids()[0], signal.SIGKILL)
+    os.kill(list_pids(fleet)[0], signal.SIGKILL)
     with pytest.raises(RaftmonError, match="client host c1 ended with status -9"):
         fleet.join()
 
@@ -273,7 +277,7 @@ def test_a_stall_of_a_host_is_in_the_events(fleets, tmp_path):
     fleet.begin(time.monotonic_ns(), 3600)
     eventually(lambda: fleet.stats().ok, "an operation", 60)
 
-    (pid,) = fleet.pids()
+    (pid,) = list_pids(fleet)
     os.kill(pid, signal.SIGSTOP)
     eventually(lambda: is_paused(pid), "the stall")
     time.sleep(0.5)
