@@ -48,6 +48,12 @@ def rate_kbit_s(text: object) -> float:
     return _scaled(text, _RATES_KBIT, "rate: write 512kbit or 10Mbit")
 
 
+def check_count(option: str, count: int | None) -> None:
+    """Raise InputError if the value of an option is below 1. None means that it was not given."""
+    if count is not None and count < 1:
+        raise InputError(f"{option} is {count}: give 1 or more")
+
+
 def plain_number(value: float, digits: int = 6) -> str:
     """Format a number with at most ``digits`` decimals, without an exponent or trailing zeros."""
     return f"{value:.{digits}f}".rstrip("0").rstrip(".")

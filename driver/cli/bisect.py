@@ -27,6 +27,7 @@ from pathlib import Path
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import until_full
+from raftmon.driver.quantities import check_count
 from raftmon.driver.releases.bayesian_search import MOST, MOST_OF_RARE, RowVerdict
 from raftmon.driver.releases.bisect import (
     describe_fixes,
@@ -184,9 +185,8 @@ def _read_commits(arguments: argparse.Namespace, repository: Repository) -> list
 
 def _read_config(arguments: argparse.Namespace) -> BisectConfig:
     """Check the options that all kinds of bisection have, and load the scenario."""
-    for name in ("attempts", "jobs"):
-        if (count := getattr(arguments, name)) is not None and count < 1:
-            raise InputError(f"--{name} is {count}: give 1 or more")
+    check_count("--attempts", arguments.attempts)
+    check_count("--jobs", arguments.jobs)
     if (arguments.scenario is None) == (arguments.run is None):
         raise InputError("name one scenario (raftmon reproduce --list has them), or a failing run with --run")
     check_store(arguments.store)

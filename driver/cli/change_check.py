@@ -22,7 +22,7 @@ from raftmon.driver.cli.run_options import check_cells
 from raftmon.driver.cli.two_servers import add_servers, fetch_servers
 from raftmon.driver.escaping import markdown_code, markdown_table, markdown_text
 from raftmon.driver.histories.outages import qualify
-from raftmon.driver.quantities import duration_s
+from raftmon.driver.quantities import check_count, duration_s
 from raftmon.driver.releases.regression import (
     FEWEST_RUNS,
     MOST_RUNS,
@@ -34,7 +34,7 @@ from raftmon.driver.releases.regression import (
 )
 from raftmon.driver.trials.matrix import split_list
 from raftmon.driver.trials.sweep import junit
-from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
+from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID
 
 _STATUS = {ChangeVerdict.FINE: EXIT_VALID, ChangeVerdict.WORSE: EXIT_INVALID, ChangeVerdict.OPEN: EXIT_UNKNOWN}
 _VERDICT = {EXIT_VALID: "valid", EXIT_INVALID: "invalid", EXIT_UNKNOWN: "unknown"}  # as JUnit's cases have it
@@ -55,9 +55,8 @@ def parser(options: CommandParser) -> None:
 
 def main(arguments: argparse.Namespace) -> int:
     """Do the runs, and say how the change compares."""
-    for option, given in (("--runs", arguments.runs), ("--most-runs", arguments.most_runs)):
-        if given < 1:
-            raise InputError(f"{option} is {given}: give 1 or more")
+    check_count("--runs", arguments.runs)
+    check_count("--most-runs", arguments.most_runs)
     faults = split_list(arguments.faults, "--faults")
     timeout_s = duration_s(arguments.timeout, "--timeout")
     system, _ = fetch_servers(arguments)

@@ -21,6 +21,7 @@ from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, machine, print_json, say, show
 from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.cli.pager import paged
+from raftmon.driver.quantities import check_count
 from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, LoadedScenario, load_scenario, scenarios
 from raftmon.driver.scenarios.reproduction import (
     ReproductionConfig,
@@ -81,9 +82,8 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.start_timeout is not None:
         start_s = arguments.start_timeout
         chosen = [replace(loaded, scenario=replace(loaded.scenario, start_timeout_s=start_s)) for loaded in chosen]
-    for name in ("repeat", "jobs"):
-        if getattr(arguments, name) < 1:
-            raise InputError(f"--{name} is {getattr(arguments, name)}: give 1 or more")
+    check_count("--repeat", arguments.repeat)
+    check_count("--jobs", arguments.jobs)
     check_store(arguments.store)
     if arguments.report is not None:
         if len(chosen) != 1:

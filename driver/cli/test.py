@@ -25,7 +25,7 @@ import orjson
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
 from raftmon.driver.cli.disk_full import StoreRoom
-from raftmon.driver.quantities import duration_s
+from raftmon.driver.quantities import check_count, duration_s
 from raftmon.driver.run.interruption import EXIT_INTERRUPTED
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing.launch import (
@@ -217,8 +217,7 @@ def _output_to_stderr() -> Iterator[None]:
 
 def main(arguments: argparse.Namespace) -> int:
     """Run a script or check a contract, and return the exit status."""
-    if arguments.repeat < 1:
-        raise InputError(f"--repeat is {arguments.repeat}: give 1 or more")
+    check_count("--repeat", arguments.repeat)
     if arguments.script in ("adapter", "codec"):
         for option in _OPTIONS_OF_SCRIPTS:
             if getattr(arguments, option.replace("-", "_")):

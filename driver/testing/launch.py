@@ -19,7 +19,7 @@ from raftmon.adapters.hooks import hooks
 from raftmon.adapters.options import system_option
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.adapters.registry import loads_user_code, system_meant, with_server
-from raftmon.driver.quantities import plain_number
+from raftmon.driver.quantities import check_count, plain_number
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing import scripts
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, InputError
@@ -214,9 +214,8 @@ def _check_config(config: ScriptConfig) -> ClusterPlan:
     """Install the server, and return a cluster's plan. Raises InputError for what would fail every test."""
     from raftmon.driver.testing.start import plan_cluster  # it imports pytest, which --help does not need
 
-    for option, count in (("--jobs", config.jobs), ("--attempts", config.attempts)):
-        if count is not None and count < 1:
-            raise InputError(f"{option} is {count}: give 1 or more")
+    check_count("--jobs", config.jobs)
+    check_count("--attempts", config.attempts)
     check_store(config.store)
 
     options = {

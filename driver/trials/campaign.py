@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.analysis.exports.archive import pack, unpack
+from raftmon.driver.quantities import check_count
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.pool import WorkerPool
@@ -43,8 +44,7 @@ class LocalWorkers:
     """
 
     def __init__(self, jobs: int, say: Callable[[str], None], once: RunOnce = run_once) -> None:
-        if jobs < 1:
-            raise InputError(f"--jobs is {jobs}: give 1 or more")
+        check_count("--jobs", jobs)
         self.jobs = jobs
         self._say = say
         self._once = once

@@ -18,7 +18,7 @@ from typing import Any
 import orjson
 
 from raftmon.adapters.registry import hide_in_command, hide_option
-from raftmon.driver.quantities import parts_of, toml_table
+from raftmon.driver.quantities import check_count, parts_of, toml_table
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import FILE_SUFFIXES
 from raftmon.setup.util.file_names import has_suffix
@@ -122,8 +122,7 @@ class Matrix:
         for system in self.systems:
             object.__setattr__(self, "options", tuple(hide_in_command(self.options, asked_system(system).name)))
 
-        if self.repeat < 1:
-            raise InputError(f"--repeat is {self.repeat}: give 1 or more")
+        check_count("--repeat", self.repeat)
         if self.count > MOST_CELLS:
             raise InputError(f"that is a sweep of {self.count:,} runs: at most {MOST_CELLS:,} at once")
 

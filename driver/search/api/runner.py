@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from raftmon.adapters.api_spec import Api
+from raftmon.driver.quantities import check_count
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
 from raftmon.driver.scenarios.loader import LoadedScenario, load_scenario, scenarios
 from raftmon.driver.search.api import markdown
@@ -55,8 +56,7 @@ def search_api(config: ApiSearchConfig, listener: SearchListener = _SILENT) -> A
     """
     check_minutes("--minutes", config.minutes)
     check_minutes("--shrink", config.shrink_minutes, MAX_SHRINK_MINUTES)
-    if config.jobs is not None and config.jobs < 1:
-        raise InputError(f"--jobs is {config.jobs}: give 1 or more")
+    check_count("--jobs", config.jobs)
 
     check_store(config.store)
     api = declared_api(config.system)

@@ -6,6 +6,7 @@ import copy
 from functools import partial
 from pathlib import Path
 
+from raftmon.driver.quantities import check_count
 from raftmon.driver.search.engine.budget import Budget
 from raftmon.driver.search.engine.loop import Engine
 from raftmon.driver.search.engine.records import Case, Finding, Result, SearchResult
@@ -14,7 +15,6 @@ from raftmon.driver.search.engine.search import Search
 from raftmon.driver.trials.campaign import DASK_RETRIES, dask_workers
 from raftmon.driver.trials.pool import WorkerPool
 from raftmon.driver.trials.worker import Say, Worker, WorkerSite, say_nothing
-from raftmon.setup.errors import InputError
 
 
 class _SearchWorker(Worker[Case, Result]):
@@ -41,8 +41,7 @@ def run_search(
     ``dask`` is ``tcp://HOST:PORT`` or ``local:N``. The search, its cases and its results are then pickled. The scenario
     of a repeatable finding is written to ``output``. Those of further findings get a number.
     """
-    if jobs < 1:
-        raise InputError(f"jobs is {jobs}: give 1 or more")
+    check_count("jobs", jobs)
     if output is not None:
         check_scenario_file(output)
 
