@@ -28,7 +28,7 @@ _TAIL_PATTERN = (
 )
 _WHOLE = re.compile(_HEAD_PATTERN + _TAIL_PATTERN, re.DOTALL).match
 _TAIL = re.compile(_TAIL_PATTERN, re.DOTALL).match
-_VOTE = re.compile(rb"\x68" + VARINT, re.DOTALL).match
+_VOTE = re.compile(rb"\x68" + VARINT, re.DOTALL).fullmatch
 _ENTRY = re.compile(
     rb"(?:\x08([\x00-\x02]))?(?:\x10" + VARINT + rb")?(?:\x18" + VARINT + rb")?(?:\x22" + VARINT + rb")?", re.DOTALL
 ).match
@@ -64,7 +64,6 @@ class WireMessage(NamedTuple):
     reject_hint: int
     context: bytes
     snapshot: tuple[int, int, tuple[int, ...]] | None = None
-    vote: int = 0
     unknown_bytes: int = 0
 
 
@@ -114,9 +113,9 @@ def read_message(data: bytes, place: int, end: int) -> WireMessage:
             groups = (*groups[:6], *tail.groups())
             stop = tail.end()
 
-    kind, to, sender, term, log_term, index, commit, reject, hint, context_size, vote = groups
-    context_and_vote = _read_context(data, stop, end, context_size, vote)
-    if context_and_vote is None:
+    kind, to, sender, term, log_term, index, commit, reject, hint, context_size, _vote = groups
+    context = _read_context(data, stop, end, context_size)
+    if context is None:
         return _read_field_by_field(data, place, end)
     return WireMessage(
         kind[0] if kind else 0,
@@ -129,27 +128,21 @@ def read_message(data: bytes, place: int, end: int) -> WireMessage:
         _varint_values[commit],
         reject == b"\x01",
         _varint_values[hint],
-        context_and_vote[0],
-        vote=context_and_vote[1],
+        context,
     )
 
 
-def _read_context(
-    data: bytes, offset: int, end: int, size: bytes | None, vote: bytes | None
-) -> tuple[bytes, int] | None:
-    """Return (context, vote), the last fields of a message, or None if they do not reach exactly to ``end``.
+def _read_context(data: bytes, offset: int, end: int, size: bytes | None) -> bytes | None:
+    """Return a message's context, or None if anything but a vote lies between it and ``end``.
 
-    ``size`` (of the context at ``offset``) and ``vote`` are varints that were matched already, or None if absent.
+    ``size`` (of the context at ``offset``) is a varint that was matched already, or None if absent.
     """
     if size is None:
-        return (b"", _varint_values[vote]) if offset == end else None
+        return b"" if offset == end else None
 
     stop = offset + _varint_values[size]
-    if stop < end:
-        vote_field = _VOTE(data, stop, end)
-        if vote_field is not None and vote_field.end() == end:
-            return data[offset:stop], _varint_values[vote_field.group(1)]
-    return (data[offset:stop], 0) if stop == end else None
+    is_last = stop == end or (stop < end and _VOTE(data, stop, end) is not None)
+    return data[offset:stop] if is_last else None
 
 
 def _read_entries(data: bytes, start: int, end: int, *, may_repeat: bool) -> tuple[tuple[Entry, ...], int]:
@@ -210,7 +203,7 @@ def _read_field_by_field(data: bytes, offset: int, end: int) -> WireMessage:
         elif number != _RESPONSES:  # those to a local append (3.6) are known, but not needed
             unknown_bytes += len(value) if isinstance(value, bytes) else 1
 
-    kind, to, sender, term, log_term, index, commit, reject, hint, vote = scalars.values()
+    kind, to, sender, term, log_term, index, commit, reject, hint, _vote = scalars.values()
     return WireMessage(
         kind,
         to,
@@ -224,7 +217,6 @@ def _read_field_by_field(data: bytes, offset: int, end: int) -> WireMessage:
         hint,
         context,
         snapshot,
-        vote,
         unknown_bytes,
     )
 
