@@ -31,10 +31,13 @@ from typing import Any
 from raftmon.adapters.kafka.codec_layouts import (
     BATCH_HEAD,
     BEGIN_EPOCH,
+    COMPRESSION,
+    CONTROL,
     END_EPOCH,
     FETCH,
     FETCH_SNAPSHOT,
     LAYOUTS,
+    REQUEST_HEAD,
     VOTE,
     FieldReader,
     batches,
@@ -49,8 +52,6 @@ from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.directory import same_host
 from raftmon.monitor.raft.message import Entry, LoggedOperation
 
-_COMPRESSED = 7
-_CONTROL = 32
 _CONTROLS = 100  # an entry's type is this and the control record's own; 0 for all others
 _NEW_LEADER = _CONTROLS + 2
 _TOPIC = 2
@@ -207,12 +208,12 @@ def entries_of(data: bytes, *, metadata: bool) -> list[Entry]:
     entries: list[Entry] = []
     for batch in batches(data):
         term = batch.epoch if metadata else batch.epoch + 1
-        if batch.attributes & _COMPRESSED:
+        if batch.attributes & COMPRESSION:
             entries.append(Entry(term, batch.end, batch.raw))
             continue
         for offset, key, value in records_in(FieldReader(batch.raw, BATCH_HEAD), batch):
             kind = 0
-            if batch.attributes & _CONTROL and key is not None and len(key) >= 4:
+            if batch.attributes & CONTROL and key is not None and len(key) >= 4:
                 _version, control_type = struct.unpack_from(">hh", key)
                 kind = _CONTROLS + control_type
             # Kafka's offsets begin at 0, and Raft's indexes at 1.
@@ -223,7 +224,6 @@ def entries_of(data: bytes, *, metadata: bool) -> list[Entry]:
 _LOG = (b"__cluster_metadata", bytes(15) + b"\x01")
 """How requests name the metadata log: by its name, or by its id."""
 _MOST_WAITING = 1000
-_REQUEST_HEADER_BYTES = 14
 _SAMPLE_HEADER = bytes((0, 0, 0, 99, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9))
 """A valid header of a request, which completes one that is cut off."""
 _NAME = re.compile(rb"[ -~]*")
@@ -260,8 +260,8 @@ class KafkaTap(LengthPrefixedTap):
         if self.peer.asked:
             return -1  # this direction has the responses
 
-        for offset in range(place, min(len(data) - _REQUEST_HEADER_BYTES + 1, place + (1 << 16))):
-            if begins_request(data[offset : offset + _REQUEST_HEADER_BYTES]):
+        for offset in range(place, min(len(data) - REQUEST_HEAD + 1, place + (1 << 16))):
+            if begins_request(data, offset):
                 return offset
         return -1
 
@@ -277,7 +277,7 @@ class KafkaTap(LengthPrefixedTap):
         is_response = int.from_bytes(content[:_INT_BYTES], "big") in self.peer.asked  # by its correlation id
         if is_response:
             self._read_response(FieldReader(content), raw, first, mark)
-        elif len(raw) >= _REQUEST_HEADER_BYTES and begins_request(raw[:_REQUEST_HEADER_BYTES]):
+        elif begins_request(raw):
             self._read_request(FieldReader(content), raw, first, mark)
 
     def _groups(self, body: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -435,13 +435,13 @@ def _begins(start: bytes, from_start: bool) -> bool | None:
 
     Returns None if more bytes are needed. The header ends with the size of the name, in two bytes.
     """
-    name_size = int.from_bytes(start[_REQUEST_HEADER_BYTES - 2 : _REQUEST_HEADER_BYTES], "big")
-    name = start[_REQUEST_HEADER_BYTES : _REQUEST_HEADER_BYTES + name_size]
-    header = start[:_REQUEST_HEADER_BYTES] + _SAMPLE_HEADER[len(start) :]  # missing bytes are assumed to be valid
+    name_size = int.from_bytes(start[REQUEST_HEAD - 2 : REQUEST_HEAD], "big")
+    name = start[REQUEST_HEAD : REQUEST_HEAD + name_size]
+    header = start[:REQUEST_HEAD] + _SAMPLE_HEADER[len(start) :]  # missing bytes are assumed to be valid
     if not begins_request(header) or not _NAME.fullmatch(name):
         return False
 
-    is_complete = len(start) > _REQUEST_HEADER_BYTES and len(name) == name_size
+    is_complete = len(start) > REQUEST_HEAD and len(name) == name_size
     return True if is_complete else None
 
 
@@ -458,7 +458,7 @@ def _unit(data: bytes | bytearray) -> int | None:
 
 def _unit_begins(segment: bytes) -> bool:
     """Whether a segment begins with a request, or is an answer as a whole."""
-    if len(segment) >= _REQUEST_HEADER_BYTES and begins_request(segment[:_REQUEST_HEADER_BYTES]):
+    if begins_request(segment):
         return True
     announced_size = int.from_bytes(segment[:_INT_BYTES], "big")
     return len(segment) > 2 * _INT_BYTES and announced_size == len(segment) - _INT_BYTES
@@ -466,11 +466,7 @@ def _unit_begins(segment: bytes) -> bool:
 
 def _taps(output: Output) -> PairTaps:
     metadata = Metadata()
-
-    def make(flow: Flow, _dials: bool, joined: bool) -> KafkaTap:
-        return KafkaTap(output, flow, metadata, joined=joined)
-
-    return pairs(output, make)
+    return pairs(output, lambda flow, _dials, joined: KafkaTap(output, flow, metadata, joined=joined))
 
 
 CODEC = Codec(

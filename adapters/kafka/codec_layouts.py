@@ -16,7 +16,9 @@ import struct
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+REQUEST_HEAD = 14  # of a request, up to the client's name
 BATCH_HEAD = 61  # of a record batch, up to its first record
+COMPRESSION = 7  # the bits of a batch's attributes that name it
 CONTROL = 32  # the attribute of a batch that ends a transaction
 FETCH = 1
 VOTE = 52
@@ -81,9 +83,11 @@ _LONGEST_NAME = 200
 _Field = tuple[str, str, int, int, tuple[Any, ...]]  # name, type, first and last version, the fields of a structure
 
 
-def begins_request(start: bytes | bytearray) -> bool:
-    """Whether these 14 bytes begin a request: size, its kind and version, its number, size of the client's name."""
-    size, api, version, _number, name_size = struct.unpack(">ihhih", start)
+def begins_request(data: bytes | bytearray, offset: int = 0) -> bool:
+    """Whether a request's header is at ``offset``: size, kind and version, its number, size of the client's name."""
+    if len(data) - offset < REQUEST_HEAD:
+        return False
+    size, api, version, _number, name_size = struct.unpack_from(">ihhih", data, offset)
     has_plausible_sizes = 10 < size < 1 << 27 and 0 < name_size < _LONGEST_NAME
     return bool(has_plausible_sizes and 0 <= api < _HIGHEST_API and 0 <= version < _HIGHEST_VERSION)
 

@@ -15,9 +15,11 @@ import zstandard
 
 from raftmon.adapters.kafka.codec_layouts import (
     BATCH_HEAD,
+    COMPRESSION,
     CONTROL,
     FETCHED,
     METADATA,
+    REQUEST_HEAD,
     FieldReader,
     batches,
     begins_request,
@@ -36,8 +38,6 @@ _METADATA = 3
 _DELETE_TOPICS = 20
 _NO_ID = bytes(16)
 _LOOPBACK = ("127.0.0.1", "[::1]")
-_HEADER_BYTES = 14  # of a request, up to the client's name
-_COMPRESSION_BITS = 7  # of a batch's attributes
 _CLIENT_NAME_OFFSET = 10  # in a request without its size
 _REPLICA_STATE_TAG = 1  # of a Fetch
 _LARGEST = 1 << 27
@@ -108,7 +108,7 @@ def read_batches(data: bytes) -> _Batches:
     next_offset = unread = 0
     for batch in batches(data):
         next_offset = batch.end
-        compression = batch.attributes & _COMPRESSION_BITS
+        compression = batch.attributes & COMPRESSION
         if batch.attributes & CONTROL:
             continue
         if compression and compression not in _DECOMPRESSORS:
@@ -137,10 +137,10 @@ class KafkaConversation(SizedConversation):
     @staticmethod
     def recognises(payload: bytes, *, from_start: bool) -> bool:
         """See ``Conversation``. The first packet must have a complete header with a client's name."""
-        if len(payload) < _HEADER_BYTES or not begins_request(payload[:_HEADER_BYTES]):
+        if not begins_request(payload):
             return False
         size, api, _version, _number, name_size = struct.unpack_from(">ihhih", payload)
-        client_name = payload[_HEADER_BYTES : _HEADER_BYTES + name_size]
+        client_name = payload[REQUEST_HEAD : REQUEST_HEAD + name_size]
         has_text_name = len(client_name) == name_size and client_name.isascii() and client_name.decode().isprintable()
 
         # A request of another kind than those that are decoded needs more evidence.
@@ -149,7 +149,7 @@ class KafkaConversation(SizedConversation):
 
     def resumes(self, side: int, payload: bytes) -> bool:
         if side == CLIENT:
-            return len(payload) >= _HEADER_BYTES and begins_request(payload[:_HEADER_BYTES])
+            return begins_request(payload)
         return len(payload) >= 8 and int.from_bytes(payload[4:8], "big") in self._waiting
 
     def take(self, side: int, message: Any, first: Any, last: Any) -> None:
