@@ -120,11 +120,7 @@ class GaleraClient:
 
     def read_many(self, keys: Sequence[str]) -> dict[str, Any]:
         """See ``Transactions``. A single ``SELECT`` sees one snapshot."""
-
-        def work(cursor: Cursor) -> dict[str, Any]:
-            return _select_values(cursor, keys)
-
-        return self._run_with_cursor(work, read=True)
+        return self._run_with_cursor(lambda cursor: _select_values(cursor, keys), read=True)
 
     def transact(self, expected: Mapping[str, Any], writes: Mapping[str, Any]) -> None:
         """See ``Transactions``. Lock and compare the rows, write, and commit."""

@@ -75,9 +75,7 @@ class RabbitMqClient:
         message = amqp.Message(orjson.dumps(value), delivery_mode=2)
         try:
             channel.basic_publish_confirm(message, routing_key=queue, mandatory=True, confirm_timeout=self._timeout_s)
-        except MessageNacked as error:  # the broker could not confirm that the message was stored, but it may have been
-            raise self._close_after_error(error) from error
-        except _FAILURES as error:
+        except (MessageNacked, *_FAILURES) as error:  # a message that the broker did not confirm may still be stored
             raise self._close_after_error(error) from error
 
     def dequeue(self, queue: str, at_most_once: bool = False) -> Taken | None:

@@ -61,8 +61,7 @@ def ask_once(address: str, port: int, timeout_s: float, *words: str | int) -> An
     """Send one command on a separate connection, and return the response. Raises RedisError or OSError."""
     connection = open_connection(address, port, timeout_s)
     try:
-        connection.send_command(*words)
-        return connection.read_response()
+        return _send_command(connection, *words)
     finally:
         connection.disconnect()
 

@@ -55,11 +55,7 @@ class ZooKeeperClient:
         self._session: Any = None
 
     def read(self, key: str) -> Any:
-        deadline = time.monotonic() + self._timeout_s
-        try:
-            return self._get(key, deadline)[0]
-        except Indefinite as error:
-            raise Definite(str(error)) from error  # a failed read changed nothing
+        return self._get(key, time.monotonic() + self._timeout_s)[0]
 
     def write(self, key: str, value: Any) -> None:
         """See ``Client``. Set or create the znode. A second request is sent only if the first one changed nothing."""
@@ -79,10 +75,7 @@ class ZooKeeperClient:
         deadline = time.monotonic() + self._timeout_s
         path = _PREFIX + key
         data = orjson.dumps(new)
-        try:
-            seen, version = self._get(key, deadline)
-        except Indefinite as error:
-            raise Definite(str(error)) from error
+        seen, version = self._get(key, deadline)
         if seen != expected or type(seen) is not type(expected):
             raise Definite(f"{key} was {seen!r}, not {expected!r}", seen=seen, has_seen=True)
 
@@ -102,12 +95,14 @@ class ZooKeeperClient:
     def _get(self, key: str, deadline: float) -> tuple[Any, int | None]:
         """Return a key's value and version, or two None. A ``sync`` first makes the server catch up with its leader."""
         path = _PREFIX + key
-        if self._sync:
-            self._send(lambda session: session.sync_async("/"), deadline)
         try:
+            if self._sync:
+                self._send(lambda session: session.sync_async("/"), deadline)
             data, stat = self._send(lambda session: session.get_async(path), deadline)
         except failures.NoNodeError:
             return None, None
+        except Indefinite as error:
+            raise Definite(str(error)) from error  # a failed read changed nothing
         return orjson.loads(data), stat.version
 
     def _send(self, call: Callable[[Any], Any], deadline: float) -> Any:

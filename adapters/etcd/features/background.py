@@ -82,11 +82,10 @@ class WatchersAndLeases:
             self._anomalies.append(Anomaly("lease lost", f"{node.name} refused a lease that it had just granted"))
         self._held.append(lease)
 
-    def _revoke(self, node: Endpoint, lease: int) -> bool:
+    def _revoke(self, node: Endpoint, lease: int) -> None:
         """Revoke a lease, whose keys must then be gone. It may have ended by an earlier request without a response."""
         self._ask(node, "revoke", lease=lease)
         self._revoked.append(lease)
-        return True
 
     def conclude(self) -> None:
         """Check the leases' keys on every node, revoke the leases, check again, and check the watchers."""
