@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import threading
-import time
 from collections import defaultdict
 from collections.abc import Sequence
 from functools import partial
@@ -19,11 +18,11 @@ from etcd3.etcdrpc import rpc_pb2
 from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused, range_end
 from raftmon.adapters.etcd.endpoint import Endpoint, make_metadata, needs_login
 from raftmon.adapters.etcd.plain_grpc import CallFailed, PlainChannel
+from raftmon.setup.util.waiting import until
 
 ASK_S = 3.0
 """Time limit of the search's own calls."""
 _RECONNECT_S = 0.2
-_POLL_S = 0.05
 _CATCH_UP_S = 10.0
 _WATCH = "/etcdserverpb.Watch/Watch"
 
@@ -174,9 +173,7 @@ class EtcdObserver:
 
         # A second watch at each member reads the same events from its history.
         self._watches += [MemberWatch(member, self._prefix, self._first, f"{member.name} later") for member in members]
-        deadline = time.monotonic() + _CATCH_UP_S
-        while min(watch.next for watch in self._watches) <= last_revision and time.monotonic() < deadline:
-            time.sleep(_POLL_S)
+        until(lambda: all(watch.next > last_revision for watch in self._watches), _CATCH_UP_S)
 
         problems = [watch.wrong[0] for watch in self._watches if watch.wrong]
         difference = self._describe_first_difference()

@@ -12,7 +12,6 @@ import shutil
 import signal
 import socket
 import subprocess
-import time
 from pathlib import Path
 
 from raftmon.setup.binaries.unpack import wheel
@@ -20,6 +19,7 @@ from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.commands import step
 from raftmon.setup.util.notices import announce
 from raftmon.setup.util.temporary_folder import temporary_folder
+from raftmon.setup.util.waiting import until
 
 CLUSTER = "cmFmdG1vbi1yYWZ0bW9uLQ"
 """The cluster's id, as Kafka writes ids: 16 bytes in base64."""
@@ -123,9 +123,7 @@ def _archive_classes(launcher: Path, settings: Path, log: Path) -> None:
         )
 
     try:
-        deadline = time.monotonic() + _LONGEST_START_S
-        while _STARTED not in log.read_bytes() and server.poll() is None and time.monotonic() < deadline:
-            time.sleep(0.1)
+        until(lambda: _STARTED in log.read_bytes() or server.poll() is not None, _LONGEST_START_S, 0.1)
         server.send_signal(signal.SIGTERM)
         server.wait(_LONGEST_DUMP_S)
     except subprocess.TimeoutExpired:

@@ -25,7 +25,7 @@ import orjson
 from raftmon.adapters.base import Client, Definite, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.clients.tcp import RequestClient
-from raftmon.adapters.options import Options, program
+from raftmon.adapters.options import Options, configured, program
 from raftmon.adapters.outcomes import Row, raise_outcome
 from raftmon.adapters.polling import ask_client, ask_until, await_member, serves
 from raftmon.adapters.raft_traits import RaftTraits
@@ -282,8 +282,7 @@ class OvsdbAdapter:
         self._folders[node.name] = folder
         data.mkdir(parents=True, exist_ok=True)
         database = data / "raftmon.db"
-        schema = folder / "schema.ovsschema"
-        schema.write_bytes(orjson.dumps(SCHEMA, option=orjson.OPT_INDENT_2))
+        schema = configured(folder, "schema.ovsschema", SCHEMA)
 
         address = _peer_address(node)
         join_targets = (
@@ -291,7 +290,7 @@ class OvsdbAdapter:
         )
         if node in join_targets:  # the first node of a new cluster
             tool_arguments = f"--election-timer={self._election_ms} create-cluster {shlex.quote(str(database))} "
-            tool_arguments += f"{shlex.quote(str(schema))} {address}"
+            tool_arguments += f"{shlex.quote(schema)} {address}"
         else:
             tool_arguments = f"join-cluster {shlex.quote(str(database))} {DATABASE} {address} "
             tool_arguments += " ".join(map(_peer_address, join_targets))

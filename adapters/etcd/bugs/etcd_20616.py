@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from raftmon.adapters.etcd.editing.agent import ETCD_PEER_PORT, PostAgent, encode_message
-from raftmon.monitor.raft.codecs.protobuf import write_varint
+from raftmon.monitor.raft.codecs.protobuf import write_fields
 from raftmon.monitor.raft.message import KINDS, Entry
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
@@ -86,14 +86,10 @@ def propose_checkpoint(stage: Stage, leader: str, lease: int, remaining_s: int) 
 def checkpoint(lease: int, remaining_s: int) -> bytes:
     """Return the data of an entry (etcd's InternalRaftRequest) that sets a lease's remaining time."""
     # LeaseCheckpoint: 1 ID, 2 remaining_TTL. InternalRaftRequest: 100 header, 11 lease_checkpoint.
-    lease_checkpoint = b"\x08" + write_varint(lease) + b"\x10" + write_varint(remaining_s)
-    return _field(100, b"\x08" + write_varint(_REQUEST)) + _field(11, _field(1, lease_checkpoint))
+    checkpoints = write_fields([(1, write_fields([(1, lease), (2, remaining_s)]))])
+    return write_fields([(100, write_fields([(1, _REQUEST)])), (11, checkpoints)])
 
 
 def sent(stage: Stage, leader: str, operation: str) -> int:
     """Return how many entries with this operation the leader has sent to its followers."""
     return int(stage.ask_wire(_SENT, leader, operation))
-
-
-def _field(number: int, value: bytes) -> bytes:
-    return write_varint(number << 3 | 2) + write_varint(len(value)) + value
