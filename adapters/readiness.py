@@ -90,26 +90,21 @@ def start_in_turn(
 
 def _wait_until_joinable(adapter: Joinable, node: Host, timeout_s: float, check: Callable[[Host], None]) -> bool:
     """Return whether ``joinable`` was true in time. Meanwhile, ``check`` is called, and may raise."""
-    results: list[bool] = []
-    failures: list[Exception] = []
-    ended = threading.Event()
+    future: Future[bool] = Future()
 
     def call_adapter(left_s: float) -> bool:
-        results.append(adapter.joinable(node, left_s))
+        future.set_result(adapter.joinable(node, left_s))
         return True  # only an exception is retried
 
     def retry_until_it_returns() -> None:
         try:
-            ask_until(call_adapter, timeout_s, _POLL_S)
+            if not ask_until(call_adapter, timeout_s, _POLL_S):
+                future.set_result(False)
         except Exception as error:
-            failures.append(error)
-        ended.set()
+            future.set_exception(error)
 
     # The adapter blocks, so it runs in a thread while this one calls ``check``.
     threading.Thread(target=retry_until_it_returns, name=f"joinable-{node.name}", daemon=True).start()
-    while not ended.wait(_POLL_S):
+    while not wait([future], _POLL_S).done:
         check(node)
-
-    if failures:
-        raise failures[0]
-    return bool(results) and results[0]
+    return future.result()

@@ -11,6 +11,7 @@ with them is still correct.
 
 from __future__ import annotations
 
+import itertools
 import os
 import threading
 import time
@@ -109,7 +110,7 @@ class Liar:
         self._probability = probability
         self._random = random
         self._lock = threading.Lock()
-        self._phantoms = 0
+        self._phantoms = itertools.count(1)
         self._descriptor = -1
 
     def log_to(self, path: Path) -> None:
@@ -129,9 +130,7 @@ class Liar:
 
     def phantom(self) -> str:
         """Return a value that no workload writes."""
-        with self._lock:
-            self._phantoms += 1
-            return f"phantom-{self._phantoms}"
+        return f"phantom-{next(self._phantoms)}"
 
     def log(self, lie: str, process: int, key: str, value: Any, **more: Any) -> None:
         """Log a lie, in a single write."""
@@ -171,8 +170,7 @@ class MemoryAdapter:
         self._liar = Liar(lies, float(probability or 0), Random(f"{seed}/lies"))
         if log:
             self._liar.log_to(Path(log))
-        self._clients = 0
-        self._lock = threading.Lock()
+        self._client_numbers = itertools.count(1)
 
     def use_folder(self, folder: Path) -> None:
         """See ``Adapter``. The log of lies is written to the run's folder, unless a path was given."""
@@ -188,9 +186,7 @@ class MemoryAdapter:
 
     def connect(self, node: Host, timeout_s: float) -> Client:
         """See ``Adapter``. All clients use the same register, and ``node`` is ignored."""
-        with self._lock:
-            self._clients += 1
-            number = self._clients
+        number = next(self._client_numbers)
         return MemoryClient(self._register, self._liar, self._latency_s, Random(f"{self._seed}/latency/{number}"))
 
 

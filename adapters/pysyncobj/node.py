@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import json
 import logging
+import queue
 import socketserver
 import sys
-import threading
 import time
 from pathlib import Path
 from typing import Any
@@ -109,18 +109,12 @@ class _Node:
 
 def _call_through_log(method: Any, *arguments: Any) -> dict[str, Any]:
     """Call a replicated method, wait until it is applied, and return the response for the client."""
-    applied = threading.Event()
-    results: list[tuple[Any, int]] = []
-
-    def on_applied(value: Any, reason: int) -> None:
-        results.append((value, reason))
-        applied.set()
-
-    method(*arguments, callback=on_applied)
-    if not applied.wait(_LONGEST_WAIT_S):
+    results: queue.SimpleQueue[tuple[Any, int]] = queue.SimpleQueue()
+    method(*arguments, callback=lambda value, reason: results.put((value, reason)))
+    try:
+        value, reason = results.get(timeout=_LONGEST_WAIT_S)
+    except queue.Empty:
         return {"error": "NO_ANSWER"}
-
-    value, reason = results[0]
     if reason != FAIL_REASON.SUCCESS:
         return {"error": _REASONS.get(reason, str(reason))}
     return value or {}
