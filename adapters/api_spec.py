@@ -269,3 +269,13 @@ class Api:
 def waits_until(ask: Callable[[], bool], timeout_s: float, pause_s: float = 0.05) -> bool:
     """Whether ``ask`` returns true within ``timeout_s``. Its exceptions count as false."""
     return bool(until(lambda: attempt(ask, ())[0], timeout_s, pause_s))
+
+
+def escape_braces(text: str) -> str:
+    """Return text as a part of an f-string in which nothing is evaluated."""
+    return text.replace("{", "{{").replace("}", "}}")
+
+
+def prefixed_key(prefix: str, key: object) -> str:
+    """Return the source of an f-string. ``prefix`` may name the script's variables, as ``{s}:``. ``key`` stays text."""
+    return "f" + repr(prefix + escape_braces(str(key)))

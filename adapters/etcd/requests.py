@@ -15,8 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from random import Random
 from typing import Any
 
-from raftmon.adapters.api_spec import ApiScript
-from raftmon.adapters.clients.script_text import escape_braces
+from raftmon.adapters.api_spec import ApiScript, escape_braces
 from raftmon.adapters.etcd.endpoint import Endpoint, find_endpoint
 from raftmon.adapters.etcd.observer import ASK_S, EtcdObserver, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests

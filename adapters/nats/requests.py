@@ -11,9 +11,8 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from raftmon.adapters.api_spec import ApiScript
+from raftmon.adapters.api_spec import ApiScript, prefixed_key
 from raftmon.adapters.base import Adapter
-from raftmon.adapters.clients.script_text import prefixed_key
 from raftmon.adapters.nats.adapter import MONITOR_PORT
 from raftmon.adapters.nats.request_client import (
     EXPECTED,

@@ -12,8 +12,7 @@ from typing import Any
 
 from redis.exceptions import BusyLoadingError, ResponseError
 
-from raftmon.adapters.api_spec import ApiScript
-from raftmon.adapters.clients.script_text import prefixed_key
+from raftmon.adapters.api_spec import ApiScript, prefixed_key
 from raftmon.adapters.outcomes import judge
 from raftmon.adapters.redis.client import CLIENT_PORT, REFUSALS, open_connection
 from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind

@@ -10,8 +10,7 @@ from kazoo import exceptions as failures
 from kazoo.protocol.serialization import Close
 from kazoo.protocol.states import ZnodeStat
 
-from raftmon.adapters.api_spec import ApiScript
-from raftmon.adapters.clients.script_text import prefixed_key
+from raftmon.adapters.api_spec import ApiScript, prefixed_key
 from raftmon.adapters.zookeeper.adapter import CLIENT_PORT
 from raftmon.adapters.zookeeper.client import close_in_background, start_session
 from raftmon.search import Api, ApiObject, NotDone, RequestKind
