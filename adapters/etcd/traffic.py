@@ -22,12 +22,12 @@ from raftmon.adapters.etcd.traffic_commands import (
     KV,
     METHODS,
     REVOKE,
+    CapturedLeases,
     KnownRevisions,
     Message,
     last_field,
     revision_of,
 )
-from raftmon.adapters.etcd.traffic_leases import CapturedLeases
 from raftmon.adapters.etcd.traffic_shapes import has_etcd_header, identify_method, possible_reach
 from raftmon.adapters.outcomes import judge
 from raftmon.driver.analysis.captures.conversation import (

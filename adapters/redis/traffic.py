@@ -11,8 +11,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from raftmon.adapters.redis.traffic_commands import LOST, ROWS, was_refused
-from raftmon.adapters.redis.traffic_reach import NAMES, reach_of
+from raftmon.adapters.redis.traffic_commands import LOST, NAMES, ROWS, reach_of, was_refused
 from raftmon.driver.analysis.captures.conversation import ANY_EFFECT, CLIENT, ClientConversation, Incomplete
 from raftmon.driver.analysis.captures.data_sets import UNCERTAIN
 from raftmon.driver.analysis.captures.effects import (
