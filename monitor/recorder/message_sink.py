@@ -21,7 +21,6 @@ from raftmon.monitor.raft.checks import MessageChecks
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN, variants_of
 from raftmon.monitor.raft.conformance.rules import SENT_ALL
-from raftmon.monitor.raft.conformance.tampering import Intervention
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.database.store import MessageStore
@@ -35,7 +34,6 @@ from raftmon.monitor.recorder.run_notes import RunNotes
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
 from raftmon.setup.speedups.loader import fastest
-from raftmon.setup.util.run_log import RunLog
 
 if TYPE_CHECKING:
     from raftmon.monitor.recorder.pipe import RecordedPacket
@@ -89,23 +87,21 @@ class MessageRecord:
         live: bool,
         ports: Collection[int] | None = None,
         codecs: Sequence[Codec] = BUILT_IN,
-        other_data: Callable[[], Mapping[str, Sequence[int]]] | None = None,
-        interventions: Callable[[], Sequence[Intervention]] = list,
-        restarts: Callable[[], RunLog | None] = lambda: None,
+        run_notes: RunNotes | None = None,
         **meta: Any,
     ) -> None:
         """``names`` maps IP addresses to node names. If ``live``, the file can be read at any time. ``ports`` are the
-        servers' ports to decode (None: all). ``codecs`` are the protocols. ``other_data`` returns when nodes started
-        with other data, and ``interventions`` when they got messages that are not recorded. ``restarts`` is that of
-        ``Incarnations``.
+        servers' ports to decode (None: all). ``codecs`` are the protocols. ``run_notes`` tell the checks
+        what no message shows.
         """
         self.decoder = Decoder(names, ports=ports, codecs=codecs, forgiving=True)
         self.checks = MessageChecks(
             self.decoder.directory.renamed, self.decoder.directory.incarnations, variants_of(codecs)
         )
-        self.decoder.directory.incarnations.told = other_data or dict
-        self.decoder.directory.incarnations.restarts = restarts
-        self.checks.conformance.tampering.logged = interventions
+        if run_notes is not None:
+            self.decoder.directory.incarnations.told = run_notes.read_data_changes
+            self.decoder.directory.incarnations.restarts = run_notes.read_restarts
+            self.checks.conformance.tampering.logged = run_notes.read_interventions
         self.store = fastest(MessageStore)(path, meta, live=live)
         self.fates = FateLog(self.decoder, self.store)
         # Bound once, because they are called for each packet.
@@ -297,12 +293,10 @@ class MessageRecord:
 
 
 class MessageSink:
-    """The recorder's sink that decodes during a run (``raftmon.monitor.recorder.recorder.Sink``).
+    """The recorder's sink that decodes during a run.
 
     The lag is the time from a packet's arrival at the monitor until its messages can be read from the file.
     """
-
-    name = "messages"
 
     def __init__(
         self,
@@ -317,15 +311,12 @@ class MessageSink:
     ) -> None:
         self._skipped_hosts = frozenset(skipped_hosts)
         self._client_hosts = frozenset(client_hosts)
-        run_notes = RunNotes(path.with_name("events.jsonl"))
         self.record = MessageRecord(
             path,
             names,
             live=True,
             codecs=codecs,
-            other_data=run_notes.read_data_changes,
-            interventions=run_notes.read_interventions,
-            restarts=run_notes.read_restarts,
+            run_notes=RunNotes(path.with_name("events.jsonl")),
             clock="monotonic",
             wall_offset_ns=wall_offset_ns,
         )
@@ -394,16 +385,13 @@ def decode_capture(
 
     partial_path = target.with_name(f".{target.name}.part")
     partial_path.unlink(missing_ok=True)
-    run_notes = RunNotes.beside(path)
     record = MessageRecord(
         partial_path,
         names,
         live=False,
         ports=ports,
         codecs=codecs,
-        other_data=run_notes.read_data_changes,
-        interventions=run_notes.read_interventions,
-        restarts=run_notes.read_restarts,
+        run_notes=RunNotes.beside(path),
         clock="utc",
         wall_offset_ns=0,
         capture=str(path),

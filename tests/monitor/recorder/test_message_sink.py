@@ -18,8 +18,11 @@ from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.recorder.message_sink import MessageRecord, MessageSink, decode_capture
 from raftmon.monitor.recorder.pipe import NOBODY
+from raftmon.monitor.recorder.run_notes import RunNotes
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
+from raftmon.setup.util.eventlog import open_event_log
+from raftmon.setup.util.events import NodeDataChanged
 from tests.monitor.raft.wire import (
     DATA,
     GOLDEN,
@@ -309,6 +312,7 @@ def test_statistics_of_the_golden_capture(tmp_path: Path) -> None:
 
 
 def test_a_record_knows_when_nodes_started_with_other_data(tmp_path):
-    record = MessageRecord(tmp_path / "m.sqlite", live=False, other_data=lambda: {"n1": [5]})
+    open_event_log(tmp_path / "events.jsonl", "driver").record(NodeDataChanged(node="n1", time_ns=5))
+    record = MessageRecord(tmp_path / "m.sqlite", live=False, run_notes=RunNotes(tmp_path / "events.jsonl"))
     assert record.decoder.directory.incarnations.began() == [(5, "n1")]
     record.finish()
