@@ -187,7 +187,7 @@ class CallDirection:
             raise Malformed("a unit is too large")
 
     def _take_unit(self, editor: CallEditor, unit: bytes, passing: bytearray) -> None:
-        messages = self.connection.read(self.forth, unit)
+        messages = self._owner.reader.decode(self.connection.taps[not self.forth], unit)
         piece = editor.detach(self.forth, unit, editable=self._is_editing, is_message=bool(messages))
         self.carries |= bool(messages)
         self._owner.has_read |= self.carries
@@ -275,7 +275,7 @@ class CallConnection:
 
         flow = Flow(link.source, client_port, link.target, self.server_port, opener=True, from_start=not joined)
         self._owner = owner
-        self._taps = owner.reader.taps_for(owner.codec, flow, flow.reverse)
+        self.taps = owner.reader.taps_for(owner.codec, flow, flow.reverse)  # the decoder of each direction
 
     def _has_waiting(self, forth: bool) -> bool:
         direction = self.directions[not forth]
@@ -293,16 +293,7 @@ class CallConnection:
         _, responses = self.directions
         responses.catch_up()  # the server may have sent first
 
-    def read(self, forth: bool, unit: bytes) -> list[RaftMessage]:
-        """Decode one unit, and return its messages."""
-        reader = self._owner.reader
-        reader.read.clear()
-        client_tap, server_tap = self._taps
-        tap = client_tap if forth else server_tap
-        tap.data(unit, 0)  # appends the messages to ``reader.read``
-        return list(reader.read)
-
     def close(self) -> None:
         """Release the buffers of the codec."""
-        for tap in self._taps:
+        for tap in self.taps:
             tap.end()

@@ -15,7 +15,7 @@ from typing import NamedTuple, Protocol
 from raftmon.monitor.message_rules.bound_rule import KeptMessage
 from raftmon.monitor.message_rules.deliveries import InsertionWatch, report_lost
 from raftmon.monitor.message_rules.dispatch import MAX_WAITING
-from raftmon.monitor.packets.tcp_table import Flow
+from raftmon.monitor.packets.tcp_table import Consumer, Flow
 from raftmon.monitor.packets.view import Connection
 from raftmon.monitor.raft.codecs.base import BEGINNING_BYTES, MAX_SNIFFED, Codec, guess
 from raftmon.monitor.raft.codecs.framings import ResumableUnit, UnitProgress
@@ -61,6 +61,12 @@ class UnitReader(Decoder):
 
     def message(self, message: RaftMessage) -> None:
         self.read.append(message)
+
+    def decode(self, tap: Consumer, unit: bytes) -> list[RaftMessage]:
+        """Feed a unit to one of this reader's taps, and return its messages."""
+        self.read = []
+        tap.data(unit, 0)
+        return self.read
 
 
 class UnitStage(Protocol):
@@ -151,7 +157,7 @@ class EditedDirection:
         self._progress.resume = None
         self._has_passed = self._synchronised = False
         self._oversized_remaining = 0
-        self.connection.report_hole(self, size)
+        self.connection.taps[not self.forth].hole(size)
 
     def resume_at(self, seq: int) -> None:
         """Begin splicing at the sequence number that follows the observed bytes."""
@@ -326,7 +332,7 @@ class EditedDirection:
         """Return the messages in a unit."""
         if len(unit) <= _MAX_TEMPLATE_BYTES:
             self.last_unit = unit
-        messages = self.connection.read(self, unit)
+        messages = self._owner.reader.decode(self.connection.taps[not self.forth], unit)
         if self.greets is None:
             self.greets = not messages
         self.carries = self.carries or bool(messages)
@@ -344,8 +350,7 @@ class SplicedConnection:
 
         first_port, second_port = ports
         flow = Flow(link.source, first_port, link.target, second_port, opener=True, from_start=not joined)
-        self._taps = owner.reader.taps_for(owner.codec, flow, flow.reverse)  # the decoder of each direction
-        self._reader = owner.reader
+        self.taps = owner.reader.taps_for(owner.codec, flow, flow.reverse)  # the decoder of each direction
         self._codec = owner.codec
         self._begun = joined  # whether the connection's first bytes have passed
 
@@ -376,16 +381,6 @@ class SplicedConnection:
         except Exception:  # an error in a user's codec is reported when the direction measures its units
             return False
         return size is not None and size <= len(data)
-
-    def report_hole(self, direction: EditedDirection, size: int) -> None:
-        """Tell the decoder of a direction that bytes are missing."""
-        self._taps[not direction.forth].hole(size)
-
-    def read(self, direction: EditedDirection, unit: bytes) -> list[RaftMessage]:
-        """Decode one unit of a direction, and return its messages."""
-        self._reader.read.clear()
-        self._taps[not direction.forth].data(unit, 0)
-        return list(self._reader.read)
 
 
 def head_of(message: RaftMessage) -> MessageHead:
