@@ -53,15 +53,13 @@ class _Interface(NamedTuple):
 def read_pcapng(file: IO[bytes], path: Path, notes: CaptureNotes) -> Iterator[Sequence[CapturedPacket]]:
     """Yield the packets of a file, in batches. Its first four bytes must have been read already."""
     order = "<"  # the byte order, as in ``struct``
-    is_first_block = True
     interfaces: list[_Interface] = []
     number = 0
     fast_interfaces: list[tuple[int, int, str]] = []
-    source = _BufferedFile(file)
-    file = source  # type: ignore[assignment]
+    source = _BufferedFile(file, _SECTION_MAGIC)
     while True:
         # The fast reader takes all ordinary packet blocks. The rest of the loop reads one block of any kind.
-        if fast_interfaces and not is_first_block:
+        if fast_interfaces:
             while True:
                 packets, source.place = _read_plain_blocks(
                     source.buffer, source.place, order == "<", number, fast_interfaces
@@ -73,17 +71,13 @@ def read_pcapng(file: IO[bytes], path: Path, notes: CaptureNotes) -> Iterator[Se
                     break  # another kind of block, or the end of the file
 
         # Each block begins with its type and its total length, and ends with that length again.
-        if is_first_block:
-            header = _SECTION_MAGIC + file.read(4)
-            is_first_block = False
-        else:
-            header = file.read(8)
+        header = source.read(8)
         if len(header) < 8:
             return
 
         kind = struct.unpack(order + "I", header[:4])[0]
         if kind == _SECTION:  # a new section has its own byte order and interfaces
-            magic = file.read(4)
+            magic = source.read(4)
             order = "<" if magic == _LITTLE_ENDIAN_MAGIC else ">"
             interfaces = []
             fast_interfaces = []
@@ -94,7 +88,7 @@ def read_pcapng(file: IO[bytes], path: Path, notes: CaptureNotes) -> Iterator[Se
             notes.broken = f"a block of {size + 8:,} bytes after packet {number}"
             return
 
-        block = file.read(size)
+        block = source.read(size)
         if len(block) < size:
             return
         if kind == _INTERFACE_BLOCK:
@@ -125,9 +119,9 @@ def _parse_key_log(kind: int, block: bytes, order: str) -> bytes:
 class _BufferedFile:
     """A file that is read in large pieces, so that complete blocks can be parsed in the buffer."""
 
-    def __init__(self, file: IO[bytes]) -> None:
+    def __init__(self, file: IO[bytes], already_read: bytes) -> None:
         self._file = file
-        self.buffer = b""
+        self.buffer = already_read
         self.place = 0
 
     def read(self, size: int) -> bytes:
@@ -257,14 +251,6 @@ _GZIP, _GZIP_ERROR = _unpacker()
 _DECOMPRESSION_ERRORS = (zlib.error, _GZIP_ERROR, zstandard.ZstdError, RuntimeError)
 
 
-def network_layer(link_type: int) -> Strip:
-    """Return a function that extracts the IP packet from a frame. Raises InputError if the link type is unsupported."""
-    if link_type not in LINK_TYPES:
-        known = ", ".join(map(str, LINK_TYPES))
-        raise InputError(f"link type {link_type} cannot be read; convert the capture to one of {known}")
-    return LINK_TYPES[link_type]
-
-
 def is_capture(path: Path) -> bool:
     """Whether the file begins like a pcap or pcapng file, packed or not."""
     try:
@@ -383,7 +369,10 @@ def _read_pcap(
 
     *_, link_field = struct.unpack(order + "HHiIII", header)
     link_type = link_field & 0x0FFFFFFF  # the top bits describe the frames' checksums
-    strip = network_layer(link_type)
+    if link_type not in LINK_TYPES:
+        known = ", ".join(map(str, LINK_TYPES))
+        raise InputError(f"link type {link_type} cannot be read; convert the capture to one of {known}")
+    strip = LINK_TYPES[link_type]
     link_header_size = capture_records.LINK_BYTES.get(link_type, -1)
 
     number = 0
