@@ -21,14 +21,12 @@ from raftmon.monitor.packets.headers import (
     is_later_ipv4_fragment,
     locate_transport,
 )
-from raftmon.monitor.packets.view import ACK, SYN
+from raftmon.monitor.packets.view import ACK, SYN, TCP, UDP
 from raftmon.setup.topology import Link
 
-_TCP = 6
-_UDP = 17
 _MAX_CONNECTIONS = 65_536
-_SHORTEST = {_TCP: 20, _UDP: 8}  # headers
-_CHECKSUM_OFFSET = {_TCP: 16, _UDP: 6}
+_SHORTEST = {TCP: 20, UDP: 8}  # headers
+_CHECKSUM_OFFSET = {TCP: 16, UDP: 6}
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,12 +109,12 @@ def _update_transport_checksum(packet: bytearray, old_sum: int, new_sum: int) ->
 
     start = header_length + _CHECKSUM_OFFSET[protocol]
     checksum = bytes(packet[start : start + 2])
-    is_absent = protocol == _UDP and checksum == b"\0\0"  # RFC 768: a UDP sender may leave it out
+    is_absent = protocol == UDP and checksum == b"\0\0"  # RFC 768: a UDP sender may leave it out
     if len(checksum) < 2 or is_absent:
         return
 
     updated = _update_checksum(checksum, old_sum, new_sum)
-    if protocol == _UDP and updated == b"\0\0":
+    if protocol == UDP and updated == b"\0\0":
         updated = b"\xff\xff"  # the other form of zero, which does not mean "absent"
     packet[start : start + 2] = updated
 
@@ -208,7 +206,7 @@ class AddressBook:
     def undecided(self, data: bytes) -> DialledConnection | None:
         """Return the packet's connection if hosts share its address and its opener is still unknown, else None."""
         _, protocol = locate_transport(data)
-        ports = _ports(data) if address_pair(data) in self._shared and protocol == _TCP else None
+        ports = _ports(data) if address_pair(data) in self._shared and protocol == TCP else None
         if ports is None:
             return None
         source, target = ports

@@ -44,14 +44,12 @@ class PcapngWriter:
 
     def __init__(self, interfaces: Iterable[str], wall_offset_ns: int, application: str, ip_version: int = 0) -> None:
         self.wall_offset_ns = wall_offset_ns
-        self._names: list[str] = []
         section = struct.pack("<IHHq", _BYTE_ORDER_MAGIC, 1, 0, -1)  # version 1.0, unknown length
         section += _option(_OPT_USERAPPL, application.encode()) + _option(_OPT_END, b"")
         self.header = _block(_SECTION, section) + b"".join(self.interface(name, ip_version) for name in interfaces)
 
     def interface(self, name: str, ip_version: int = 0) -> bytes:
         """Return the block that describes another interface. Interfaces are numbered from 0 in order of creation."""
-        self._names.append(name)
         link_type = _LINKTYPES.get(ip_version, LINKTYPE_RAW)
         body = struct.pack("<HHI", link_type, 0, 0)  # a snap length of 0: packets are complete
         # The time resolution 9 means nanoseconds.

@@ -110,10 +110,6 @@ class PortOwners:
         self._pids: dict[str, int] = {}
         self._ownerless: frozenset[str] = frozenset()  # inodes of nodes' sockets that no process shows
 
-    def owner(self, local_port: int, remote_port: int) -> str | None:
-        """Return the node that has the connection from ``local_port`` to ``remote_port``, or None if no node has it."""
-        return self.owners([(local_port, remote_port)])[local_port, remote_port]
-
     def owners(self, connections: Collection[Connection]) -> dict[Connection, str | None]:
         """Return the node that has each connection, or None if no node has it."""
         # A connection from a node's listening port is that node's. The others are found by their sockets' inodes.
