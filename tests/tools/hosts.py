@@ -26,9 +26,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftmon.setup.binaries.deb_files import download_packages
 from raftmon.setup.binaries.sources import ARCHITECTURES, PINS
-from raftmon.setup.binaries.unpack import MIRROR_VARIABLE, archive
+from raftmon.setup.binaries.unpack import MIRROR_VARIABLE, archive, download_packages
 from raftmon.setup.install import PROXIES, Machine, SetupError, install_packages
 from tests.support.manual_pages import split_first_test
 from tests.tools import virtual_machine

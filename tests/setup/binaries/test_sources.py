@@ -10,7 +10,7 @@ import tarfile
 
 import pytest
 
-from raftmon.setup.binaries import deb_files, servers, sources
+from raftmon.setup.binaries import servers, sources, unpack
 from raftmon.setup.binaries.recipes import Recipe
 from raftmon.setup.binaries.sources import ARCHITECTURES, PINS, DebianPackages
 from raftmon.setup.binaries.trust_store import encode_trust_store, read_host_certificates
@@ -55,9 +55,9 @@ def mirror(request, tmp_path, monkeypatch):
     (tmp_path / "pins").write_text(json.dumps({"stable/server": {ARCHITECTURES[platform.machine()]: pin}}))
 
     scheme = "copy"  # apt's name for file
-    if request.param == "no apt or dpkg" or not deb_files._APT_HELPER.exists():
+    if request.param == "no apt or dpkg" or not unpack._APT_HELPER.exists():
         monkeypatch.setenv("PATH", "/nonexistent")
-        monkeypatch.setattr(deb_files, "_APT_HELPER", tmp_path / "nonexistent")
+        monkeypatch.setattr(unpack, "_APT_HELPER", tmp_path / "nonexistent")
         scheme = "file"
 
     recipe = Recipe("server", "1.2.3", DebianPackages("stable", ("server",)), "bin/server", 1, "for a test")
