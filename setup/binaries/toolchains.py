@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import functools
+import hashlib
 import os
 import re
 import shutil
+import struct
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from raftmon.setup.binaries.sources import DebianPackages, fill_from_first
-from raftmon.setup.binaries.trust_store import encode_trust_store, read_host_certificates
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.commands import last_words, run_with_progress, step, try_command
 from raftmon.setup.util.cache import ensure_entry
@@ -30,6 +31,12 @@ _MODULE_SPECIFIC_FLAG = re.compile(r"--?(?:mod|modfile|overlay)=")
 
 _REPOSITORY = re.compile(r"Using local repository at (.+)")
 _VERSION_ELEMENT = re.compile(r"<version>([^<]+)</version>")
+
+_JKS_MAGIC = 0xFEEDFEED
+_JKS_VERSION = 2
+_JKS_TRUSTED_CERTIFICATE = 2
+_JKS_CHECKSUM_PREFIX = "changeit".encode("utf-16-be") + b"Mighty Aphrodite"
+"""Java's default password, and the fixed salt of the format."""
 
 _POM = """\
 <project xmlns="http://maven.apache.org/POM/4.0.0">
@@ -128,7 +135,7 @@ def java(folder: Path) -> Path:
 
 
 def _unpack_java(folder: Path) -> None:
-    """Unpack Debian's Java, give it the host's certificate authorities, and check that it starts."""
+    """Unpack Debian's Java, give it the host's certificate authorities as its maintainer script would, and try it."""
     _unpack("a Java runtime", _JAVA, folder)
     home = next(folder.glob("usr/lib/jvm/java-17-openjdk-*"))
     (folder / "home").symlink_to(home.relative_to(folder))
@@ -140,6 +147,29 @@ def _unpack_java(folder: Path) -> None:
     step([home / "bin/java", "-version"], "start Debian's Java (install Java 17 or newer instead)", folder)
     # Without this archive, Java starts more slowly.
     try_command([home / "bin/java", "-Xshare:dump"], "archive Java's own classes", folder)
+
+
+def read_host_certificates() -> list[bytes]:
+    """Return the authorities that Python trusts, in DER. ``SSL_CERT_FILE`` names others."""
+    import ssl  # slow to import, and rarely needed
+
+    return ssl.create_default_context().get_ca_certs(binary_form=True)
+
+
+def encode_trust_store(certificates: Sequence[bytes]) -> bytes:
+    """Return a key store in the format JKS. Java's keytool would need one start per certificate."""
+    store = struct.pack(">III", _JKS_MAGIC, _JKS_VERSION, len(certificates))
+    for number, certificate in enumerate(certificates):
+        store += struct.pack(">I", _JKS_TRUSTED_CERTIFICATE)
+        store += _encode_text(f"host-{number}")
+        store += struct.pack(">Q", 0)  # the time of creation
+        store += _encode_text("X.509")
+        store += struct.pack(">I", len(certificate)) + certificate
+    return store + hashlib.sha1(_JKS_CHECKSUM_PREFIX + store, usedforsecurity=False).digest()
+
+
+def _encode_text(text: str) -> bytes:
+    return struct.pack(">H", len(text)) + text.encode("ascii")
 
 
 def _maven(folder: Path, what: str, artifacts: Sequence[str], *words: str) -> subprocess.CompletedProcess[str]:

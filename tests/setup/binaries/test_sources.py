@@ -13,7 +13,7 @@ import pytest
 from raftmon.setup.binaries import servers, sources, unpack
 from raftmon.setup.binaries.recipes import Recipe
 from raftmon.setup.binaries.sources import ARCHITECTURES, PINS, DebianPackages
-from raftmon.setup.binaries.trust_store import encode_trust_store, read_host_certificates
+from raftmon.setup.binaries.toolchains import encode_trust_store, read_host_certificates
 from raftmon.setup.binaries.unpack import MIRROR_VARIABLE, Suite
 from raftmon.setup.errors import RaftmonError
 from tests.tools.lock_servers import is_release, list_pinned
