@@ -101,6 +101,17 @@ _ROLES_OF_INDEX = {
     APPEND + RESPONSE: "matchIndex",
 }
 """The meaning of ``index`` beside ``logTerm``: etcd-io/raft and raft-rs have one structure for all kinds."""
+_ETCD_TYPES = {
+    2: "MsgProp", 3: "MsgApp", 4: "MsgAppResp", 5: "MsgVote", 6: "MsgVoteResp", 7: "MsgSnap", 8: "MsgHeartbeat",
+    9: "MsgHeartbeatResp", 13: "MsgTransferLeader", 14: "MsgTimeoutNow", 15: "MsgReadIndex", 16: "MsgReadIndexResp",
+    17: "MsgPreVote", 18: "MsgPreVoteResp",
+}  # fmt: skip
+"""The types of that structure, for servers that send it themselves."""
+_ETCD_FIELDS = {"logterm", "index", "rejecthint"}
+_SIDE_KINDS = {
+    "msgpropose": "MsgProp",
+    **{kind.lower(): kind for kind in ("MsgProp", "MsgTransferLeader", "MsgReadIndex", "MsgReadIndexResp")},
+}
 _COUNTERPARTS = (("prevLog", "lastLog"), ("voteGranted", "success"))
 _CACHED = 4096
 
@@ -140,6 +151,16 @@ def _find_usual_kind(label: str) -> str | None:
     """Return the kind of request that the words in a label name, or None."""
     name = normalise(last_part(label))
     return next((rpc for rpc, pattern in _LABELS if re.search(pattern, name)), None)
+
+
+def name_etcd_type(number: int, content: Mapping[str, Any]) -> str | None:
+    """Return the name of a numeric type, or None unless the message has the structure of etcd-io/raft."""
+    return _ETCD_TYPES.get(number) if set(map(normalise, content)) >= _ETCD_FIELDS else None
+
+
+def find_side_kind(labels: Iterable[str]) -> str | None:
+    """Return the kind of a message that passes on a client's request or its result, or None for any other."""
+    return next((_SIDE_KINDS[name] for name in map(normalise, labels) if name in _SIDE_KINDS), None)
 
 
 @dataclass(slots=True)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.monitor.raft.codecs.by_names import advice, doubts, etcd_types, names, outcomes
+from raftmon.monitor.raft.codecs.by_names import advice, doubts, names, outcomes
 from raftmon.monitor.raft.codecs.by_names.entries import EntryReader, encode_entry
 from raftmon.monitor.raft.codecs.by_names.log_ends import ReportedLogEnds
 from raftmon.monitor.raft.codecs.by_names.names import RESPONSE, VOTES, RoleFields, Vocabulary
@@ -95,7 +95,7 @@ class NamedReader:
         common = message.common
         if "term" not in common.names and (message.content.get("error") or "error" in message.labels):
             return None  # an error of the transport, not a response of Raft
-        if not message.label and (kind := etcd_types.find_side_kind(message.labels)):
+        if not message.label and (kind := names.find_side_kind(message.labels)):
             self._inferences.add_type(MessageType(message.type_name, kind, dict(common.names)))
             return ParsedMessage(kind, {"term": common.number("term"), "group": str(common.values.get("group") or "")})
 
@@ -142,7 +142,7 @@ class NamedReader:
             common.values["requestId"] = body["id"]
 
         stated = common.values.get("type")
-        if type(stated) is int and (name := etcd_types.name_number(stated, content)):
+        if type(stated) is int and (name := names.name_etcd_type(stated, content)):
             stated = common.values["type"] = name
             labels.append(name)
         if stated in labels[1:] and not (envelope.label and not envelope.answers):
