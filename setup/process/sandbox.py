@@ -62,10 +62,10 @@ def enter(argv: Sequence[str] | None = None) -> None:
     if inside():
         return
 
+    sys.stdout.flush()
+    sys.stderr.flush()
     # Only a process with a single thread can create the namespaces.
     if argv is None and len(os.listdir("/proc/self/task")) == 1:
-        sys.stdout.flush()
-        sys.stderr.flush()
         status = sandbox_init.fork_inside(answers_ctrl_z=True)
         if status is not None:
             hand_over_checkout()  # the process inside may have been killed before it could
@@ -73,8 +73,6 @@ def enter(argv: Sequence[str] | None = None) -> None:
         return
 
     command = sandboxed([sys.executable, *sys.orig_argv[1:]] if argv is None else argv)
-    sys.stdout.flush()
-    sys.stderr.flush()
     try:
         os.execv(command[0], command)
     except OSError as error:
