@@ -93,7 +93,7 @@ class ConsulClient(HttpClient):
         for key, value in expected.items():
             entry = entries.get(key)
             if (current := _decode_value(entry)) != value:
-                raise Definite(f"{key} was {current!r}, not {value!r}")
+                raise Definite(f"{key} was {current!r}, not {value!r}", is_conflict=True)
             if entry:
                 condition = {"Verb": "check-index", "Index": entry["ModifyIndex"]}
             else:

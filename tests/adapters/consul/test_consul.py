@@ -6,7 +6,8 @@ from pathlib import Path
 import orjson
 import pytest
 
-from raftmon.adapters.consul.adapter import ConsulAdapter
+from raftmon.adapters.base import Definite
+from raftmon.adapters.consul.adapter import ConsulAdapter, ConsulClient, encode_value
 from raftmon.adapters.consul.codec import operations
 from raftmon.setup.topology import Topology
 
@@ -54,3 +55,11 @@ def test_a_server_keeps_its_id_if_the_command_line_has_it(tmp_path: Path, option
     assert any(word.startswith("-node-id=") for word in command.argv) is given
     assert f"-retry-join={topology.nodes[1].presented}" in command.argv
     assert orjson.loads((tmp_path / "settings.json").read_bytes())["performance"] == {"raft_multiplier": 1}
+
+
+def test_a_transaction_that_finds_another_value_was_answered(monkeypatch):
+    client = ConsulClient("127.0.0.1", 1.0)
+    monkeypatch.setattr(client, "ask", lambda *_, **__: {"Results": [{"KV": entry("x", encode_value(2))}]})
+    with pytest.raises(Definite, match="x was 2, not 1") as refusal:
+        client.transact({"x": 1}, {"x": 3})
+    assert refusal.value.is_conflict
