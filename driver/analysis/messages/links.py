@@ -93,7 +93,7 @@ class LinkFollower:
         is_answer = bool(segment.flags & ACK)
         if segment.flags & SYN and is_answer:  # the kernel accepts connections before the process serves them
             self._accepted.add(segment.key)
-        elif segment.payload or not is_answer:
+        elif segment.payload or segment.flags & SYN:
             self._accepted.discard(segment.key)
             address = segment.key[: len(segment.key) // 2 - 2]
             if packet.time_ns - self._contacts_ns.get((address, is_answer), 0) > _REDIAL_NS:

@@ -3,7 +3,7 @@
 import pytest
 
 from raftmon.driver.analysis.messages.backlog import find_backlog
-from raftmon.monitor.packets.view import ACK, SYN
+from raftmon.monitor.packets.view import ACK, RST, SYN
 from tests.driver.analysis.messages.test_backlog import MS, Capture
 
 
@@ -24,6 +24,14 @@ def test_a_connection_that_only_the_kernel_has_accepted_is_no_answer():
         (1000, False),
         (3000, True),
     ]
+
+
+def test_the_reset_of_an_unused_connection_is_no_contact():
+    capture = Capture()
+    capture.send(1000, 0, "client", flags=SYN)
+    capture.send(1001, 0, flags=SYN | ACK)
+    capture.send(3000, 0, flags=RST)
+    assert [each.packet for each in find_backlog(capture.packets).contacts] == [1000]
 
 
 @pytest.mark.parametrize(("repaired_ms", "holds"), [(1010, []), (1200, [("drop packet", 1000, 1201, False)])])
