@@ -174,7 +174,8 @@ def _insert_late_sign(ordered: list[_Sign], sign: _Sign) -> None:
     stop = bisect_right(ordered, _rank(sign), key=_rank)
     alike = (ordered[position] for position in range(first, stop) if ordered[position].role is sign.role)
     if sign.role is Role.PRE_CANDIDATE:  # it may have been one several times in a term
-        alike = (each for each in alike if sign.earliest_ns <= each.latest_ns and each.earliest_ns <= sign.latest_ns)
+        round_ns = sign.earliest_ns - MOMENT_NS  # the requests of one round are written a moment apart
+        alike = (each for each in alike if round_ns <= each.latest_ns and each.earliest_ns <= sign.latest_ns)
     if any(alike):
         return
 

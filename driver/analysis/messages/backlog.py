@@ -119,6 +119,16 @@ def find_backlog(packets: Iterable[CapturedPacket]) -> SendBacklog:
     return replace(follower.backlog, contacts=links.contacts, holds=links.finish())
 
 
+def _find_arrival_ns(packet: CapturedPacket) -> int | None:
+    """Return when the monitor let a packet go. None if it dropped it."""
+    if not packet.comment:
+        return packet.time_ns
+    treatment = parse_treatment(packet.comment)
+    if treatment.has(RuleEffect.DROP_PACKET):
+        return None
+    return packet.time_ns + round(treatment.delay_ms * 1e6)
+
+
 class _FlowFollower:
     def __init__(self) -> None:
         self.backlog = SendBacklog()
@@ -130,6 +140,8 @@ class _FlowFollower:
         flow = self._flows.get(key)
         if flags & SYN:
             self._open(segment, packet.time_ns)
+            if flags & ACK:
+                self._finish_handshake(reverse_key(key), packet)
             return
         if flow is None:
             flow = self._flows[key] = _SendingFlow(reverse_key(key), seq, packet.time_ns)
@@ -161,6 +173,16 @@ class _FlowFollower:
             flow.stalled_ns = trouble.start_ns
             flow.drains_by_time = True
 
+    def _finish_handshake(self, dialler_key: bytes, packet: CapturedPacket) -> None:
+        """Take a SYN-ACK. On a slow link, the message for which a process has dialled waits for it."""
+        dialler = self._flows.get(dialler_key)
+        arrival_ns = _find_arrival_ns(packet)
+        if dialler is None or dialler.stalled_ns is not None or arrival_ns is None:
+            return
+        if arrival_ns - dialler.sent_ns >= _MIN_STALL_NS:
+            dialler.stalled_ns = dialler.sent_ns
+            dialler.drained_ns = arrival_ns + _RELEASE_NS
+
     def _note_trouble(self, key: bytes, since_ns: int, time_ns: int) -> None:
         trouble = self._troubles.get(key[:-_PORT_BYTES])
         if trouble is None or since_ns - trouble.last_ns > _REDIAL_NS:
@@ -181,18 +203,15 @@ class _FlowFollower:
 
     def _acknowledge(self, flow: _SendingFlow, packet: CapturedPacket, ack: int) -> None:
         """Take a new acknowledgement. What it does not release soon was not waiting."""
-        delay_ns = 0
-        if packet.comment:
-            treatment = parse_treatment(packet.comment)
-            if treatment.has(RuleEffect.DROP_PACKET):
-                return
-            delay_ns = round(treatment.delay_ms * 1e6)
+        arrival_ns = _find_arrival_ns(packet)
+        if arrival_ns is None:
+            return
         flow.ack = ack
         sender = self._flows.get(flow.reverse)
         if sender is None or sender.stalled_ns is None:
             return
         if sender.tries_ns is not None or (sender.drained_ns is None and not sender.drains_by_time):
-            sender.drained_ns = packet.time_ns + delay_ns + _RELEASE_NS
+            sender.drained_ns = arrival_ns + _RELEASE_NS
 
     def _suspect_hidden_stall(self, flow: _SendingFlow, time_ns: int) -> None:
         """Unlike the monitor, tcpdump misses packets that are lost on their way. It sees only those in reverse."""

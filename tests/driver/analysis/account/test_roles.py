@@ -245,3 +245,11 @@ def test_a_heartbeat_after_the_report_that_its_sender_follows_has_waited(read):
         message("MsgHeartbeat", "n1", "n3", 2, at_ms=7000), events=[RunStarted(config={}, time_ns=0), *reports]
     )
     assert tell(account)[0].startswith("n1 stepped down between 1.00 s and 2.00 s: it gave up by itself")
+
+
+@pytest.mark.parametrize(("dialled_ms", "rounds"), [(1501, 1), (1900, 2)])
+def test_a_pre_vote_that_waited_from_the_moment_of_another_is_of_the_same_round(read, dialled_ms, rounds):
+    prompt = message("MsgPreVote", "n3", "n2", 3, at_ms=1500)
+    late = message("MsgPreVote", "n3", "n1", 3, at_ms=dialled_ms + 4000, packet=WAITED)
+    account = read(prompt, *lead("n1", ["n2", "n3"], 2, 1600, 1700), late)
+    assert [each.role for each in account.raft.roles].count(Role.PRE_CANDIDATE) == rounds

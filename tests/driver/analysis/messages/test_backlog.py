@@ -1,5 +1,7 @@
 """Which packets carry bytes that waited in their sender."""
 
+import pytest
+
 from raftmon.driver.analysis.messages.backlog import find_backlog
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import ACK, SYN
@@ -65,6 +67,19 @@ def test_the_first_data_of_a_connection_that_took_long_to_open_has_waited():
     for at_ms in (2002, 3000):
         capture.send(at_ms, 60, "client")
     assert capture.find_waits_ms() == {2002: 1002}
+
+
+@pytest.mark.parametrize(
+    ("delay_ms", "data_ms", "waits_ms"), [(300, 1601, {1601: 601}), (300, 3000, {}), (20, 1041, {})]
+)
+def test_data_that_follows_a_slow_handshake_at_once_has_waited(delay_ms, data_ms, waits_ms):
+    capture = Capture()
+    comment = f"delay {delay_ms}.000 ms"
+    capture.send(1000, 0, "client", flags=SYN, comment=comment)
+    capture.send(1000 + delay_ms, 0, flags=SYN | ACK, comment=comment)
+    capture.send(data_ms, 60, "client", comment=comment)
+    capture.send(data_ms + 100, 60, "client", comment=comment)
+    assert capture.find_waits_ms() == waits_ms
 
 
 def test_tcpdump_on_the_receiver_infers_a_stall_from_the_other_direction():
