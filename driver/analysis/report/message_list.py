@@ -24,6 +24,7 @@ from raftmon.driver.analysis.messages.formatting import format_context, format_c
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
 from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.storage.damage import DamageGuard
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.monitor.raft.database.contents import count_messages, read_member_names
 from raftmon.monitor.raft.database.location import locate_messages
@@ -88,7 +89,7 @@ def pack_database(
     if live or not (capture and is_capture(capture) and capture.stat().st_size <= _MAX_CAPTURE_BYTES):
         capture = None
     try:
-        with open_messages(path) as record, uncollected():
+        with DamageGuard("the list of messages"), open_messages(path) as record, uncollected():
             if where:
                 names = RecordedNames(MessageSource(record, path.parent), lambda _note: None)
                 parse_where(where, check_name=names.check)
@@ -105,8 +106,9 @@ def pack_database(
                 messages=list(_pack_message_blocks(record, forged, zero_ns, arrivals)),
                 entries=list(_pack_entry_blocks(record)),
             )
-    except (sqlite3.Error, TypeError, ValueError, AttributeError) as error:
+    except sqlite3.Error as error:
         raise InputError(f"{path} cannot be read ({error}); decode its capture again") from error
+    raise InputError(f"{path} cannot be read; decode its capture again")
 
 
 def _list_matching(record: sqlite3.Connection, where: str, zero_ns: int, limit: int) -> int:

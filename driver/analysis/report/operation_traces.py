@@ -18,6 +18,7 @@ from raftmon.driver.analysis.messages.operations.calls import read_calls
 from raftmon.driver.analysis.messages.operations.record import OperationTrace, PartRow
 from raftmon.driver.analysis.messages.operations.tracer import OperationTracer
 from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.storage.damage import DamageGuard
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.raft.database.reading import open_messages
@@ -74,7 +75,7 @@ def trace_operations(folder: Path, indexes: Sequence[int], zero_ns: int) -> dict
     capture = folder / "packets.pcapng"
     traces = {}
     try:
-        with open_messages(folder) as record:
+        with DamageGuard("the traces of operations"), open_messages(folder) as record:
             source = MessageSource(record, folder)
             tracer = OperationTracer(source, Arrivals(record, capture if is_capture(capture) else None))
             calls = {call.index: call for call in read_calls(source, set(indexes))}
@@ -82,9 +83,10 @@ def trace_operations(folder: Path, indexes: Sequence[int], zero_ns: int) -> dict
             for index in indexes:
                 if index in calls and time.thread_time() < deadline_s:
                     traces[index] = _place_trace(tracer.trace(calls[index]), zero_ns)
-    except (sqlite3.Error, TypeError, ValueError) as error:
+            return traces
+    except sqlite3.Error as error:
         raise InputError(f"{locate_messages(folder)} cannot be read ({error}); decode its capture again") from error
-    return traces
+    raise InputError(f"{locate_messages(folder)} cannot be read; decode its capture again")
 
 
 def _place_trace(trace: OperationTrace, zero_ns: int) -> PageTrace:

@@ -155,6 +155,13 @@ def test_an_empty_folder_has_a_report_and_no_folder_has_none(tmp_path):
         render_report(tmp_path / "missing")
 
 
+def test_a_bug_in_the_report_is_named_with_its_line(tmp_path, monkeypatch):
+    whole_run(tmp_path)
+    monkeypatch.setattr("raftmon.driver.analysis.report.report.name_rules", None)
+    with pytest.warns(RuntimeWarning, match=r"TypeError.* at .*report\.py:\d+"), pytest.raises(InputError):
+        render_report(tmp_path)
+
+
 def test_a_verdict_that_is_unknown_begins_with_its_reasons(tmp_path):
     results = {"valid": "unknown", "sentences": ["valid: 3 operations are fine"], "reasons": ["the test failed"]}
     (tmp_path / "results.json").write_bytes(orjson.dumps(results))
