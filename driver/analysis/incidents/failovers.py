@@ -188,9 +188,10 @@ class _Failover:
             reasons[:0] = self._explain_defeat(campaign, next_round_ns.get(campaign.source, won.time_ns))
             next_round_ns[campaign.source] = campaign.seen_ns
         text = f"{counted(len(campaigns), 'failed election')}{loss}"
+        text_by_fact = {each.begin: each.text for each in reasons}  # one kill may defeat two candidates
         if reasons:
-            text += f": {'; '.join(dict.fromkeys(each.text for each in reasons))}"
-        grounds = tuple(each.begin for each in reasons)
+            text += f": {'; '.join(dict.fromkeys(text_by_fact.values()))}"
+        grounds = tuple(text_by_fact)
         causes += list_causes(reasons)
         return Obstacle(PhaseKind.FAILED_ELECTIONS, cite(campaigns[0]), won, text, causes, grounds=grounds)
 

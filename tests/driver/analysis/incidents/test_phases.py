@@ -198,13 +198,18 @@ def test_a_failed_election_has_no_default_reason(explain, votes, reason):
     assert (failed.text, failed.causes) == (f"1 failed election{reason}", ("kill",))
 
 
-def test_a_candidate_that_is_killed_with_its_votes_loses_for_that_reason(explain):
+@pytest.mark.parametrize(
+    ("rival", "count"),
+    [([], "1 failed election"), ([message("MsgPreVote", "n2", "n3", 3, at_ms=1499)], "2 failed elections")],
+)
+def test_a_candidate_that_is_killed_with_its_votes_loses_for_that_reason(explain, rival, count):
     killing = RuleSignalled(node="n3", what="killed", rule="r1", packet_ns=0, done_ns=1502 * MS)
     events = [killing, NodeStarted(node="n3", time_ns=1503 * MS)]
     faults = list_faults({}, RunLog(events), {})
     back = {"n3": [Contact("n3", 1504 * MS, 1, is_answer=False)]}
-    incident = explain(None, 2.31, [*VOTES_FOR_N3, *elect_n2_later()], KILL, *faults, events=events, contacts=back)
-    assert "1 failed election: n3 was killed by a rule during its election" in str(incident)
+    messages = [*rival, *VOTES_FOR_N3, *elect_n2_later()]
+    incident = explain(None, 2.31, messages, KILL, *faults, events=events, contacts=back)
+    assert f"{count}: n3 was killed by a rule during its election" in [phase.text for phase in incident.phases]
     assert incident.causes == ("kill", "rule r1")
 
 
