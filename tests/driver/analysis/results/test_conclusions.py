@@ -90,6 +90,12 @@ def test_a_broken_rule_comes_first_and_each_explanation_follows_its_checker():
     ]
 
 
+@pytest.mark.parametrize(("test", "violation"), [({"rule": "one_vote"}, "other violation"), ({}, "violation")])
+def test_the_line_about_messages_does_not_deny_a_rule_that_the_test_found_broken(test, violation):
+    raft = Result(Valid.YES, "invariants", "", {"messages": 9})
+    assert lines("invalid", [raft], test=test) == [f"Raft  no {violation} in 9 messages"]
+
+
 def test_an_unknown_run_begins_with_why_and_doubts_its_anomalies():
     results = [Result(Valid.NO, "register", "a stale read"), Result(Valid.UNKNOWN, "assumptions", "two clusters")]
     explanations = [{"checker": "register", "blame": "the server"}]
