@@ -59,17 +59,21 @@ class Content:
 
 
 class Route(NamedTuple):
-    """The way to a node: one stream, with the port that has dialled it, or else all POST requests of a channel."""
+    """The way to a node: one stream, or else all POST requests of a channel.
+
+    A stream has the ``port`` that has dialled it, and its ``source``: the kernel may use one port for several peers.
+    """
 
     target: str
     channel: str
     port: str = ""
+    source: str = ""
 
     @classmethod
-    def of(cls, target: str, channel: str, dialler: str) -> Route:
+    def of(cls, source: str, target: str, channel: str, dialler: str) -> Route:
         channel = channel.removesuffix("v2")
         if channel in ("message", "msgapp"):
-            return cls(target, channel, dialler.rpartition(":")[2])
+            return cls(target, channel, dialler.rpartition(":")[2], source)
         return cls(target, channel)
 
     @property

@@ -48,20 +48,21 @@ class NodeLogs:
 
     def _add(self, node: str, line: dict[str, Any]) -> None:
         time_ns = line["time_ns"]
+        peer = self._names.get(line.get("peer"), "")  # the sender of a stream that the node reads
         match line["event"]:
             case "stall":
                 self.stalls.append((line["since_ns"], time_ns))
             case "send":
-                route = Route.of(self._names[line["to"]], line["channel"], line["connection"])
+                route = Route.of(node, self._names[line["to"]], line["channel"], line["connection"])
                 self.sent.append(Sighting(time_ns, node, route, self._read_content(line)))
             case "receive":
-                route = Route.of(node, line["channel"], line["connection"])
+                route = Route.of(peer, node, line["channel"], line["connection"])
                 content = self._read_content(line)
                 if not _is_placeholder(content.header):
                     self.received.append(Sighting(time_ns, node, route, content))
             case "end":
-                route = Route.of(node, line["channel"], line["connection"])
-                self.stream_ends.append(StreamEnd(time_ns, self._names[line["from"]], route, line["error"]))
+                route = Route.of(peer, node, line["channel"], line["connection"])
+                self.stream_ends.append(StreamEnd(time_ns, peer, route, line["error"]))
 
     def _read_content(self, line: dict[str, Any]) -> Content:
         entries = tuple(

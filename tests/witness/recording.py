@@ -46,7 +46,7 @@ def _read_row(message: dict[str, Any], dialler: str) -> Row:
         id=message["id"],
         time_ns=time_ns,
         source=message["from"],
-        route=Route.of(message["to"], message["channel"], dialler),
+        route=Route.of(message["from"], message["to"], message["channel"], dialler),
         header=Header(**{field.name: message[field.name] for field in fields(Header) if message[field.name]}),
         puts=[(write["key"], (write["value"] or "")[:VALUE_CHARS]) for write in writes],
         action=message["action"] if message["action"] in _MESSAGE_ACTIONS else None,

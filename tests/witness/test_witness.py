@@ -1,9 +1,10 @@
 """On a real etcd, the witness finds no mismatch, and it finds each error that is planted in one of the accounts."""
 
 import copy
+import json
 import pickle
 import re
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 
 import pytest
@@ -173,6 +174,26 @@ class TestOnEtcd:
     @pytest.mark.parametrize("seed", SEEDS)
     def test_a_drawn_run_has_no_mismatch(self, seed, tmp_path):
         assert Accounts(draw_plan(seed), tmp_path).list_untimed_mismatches() == []
+
+
+def test_two_streams_that_were_dialled_from_one_port_stay_apart(tmp_path):
+    forwarded = {**asdict(Header("MsgProp")), "entries": [], "from": "id-n1", "to": "id-n2"}
+    forwarded |= {"channel": "message", "connection": "10.78.2.2:36176"}
+    logs = {
+        "n1": [{**forwarded, "event": "send"}],
+        "n2": [{**forwarded, "event": "receive", "peer": peer} for peer in ("id-n1", "id-n3")],
+        "n3": [{**forwarded, "event": "send"}],
+    }
+    for node, lines in logs.items():
+        start = {"event": "start", "id": f"id-{node}"}
+        text = "".join(json.dumps({**line, "time_ns": S}) + "\n" for line in [start, *lines])
+        (tmp_path / f"{node}.jsonl").write_text(text)
+
+    nodes = NodeLogs(tmp_path)
+
+    routes = {sent.node: sent.route for sent in nodes.sent}
+    assert routes["n1"] != routes["n3"]
+    assert [reception.route for reception in nodes.received] == [routes["n1"], routes["n3"]]
 
 
 def test_the_witness_shares_no_code_with_what_it_checks():

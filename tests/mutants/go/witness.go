@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"hash/crc32"
 	"log"
+	"maps"
 	"net/http/httptrace"
 	"os"
 	"path/filepath"
@@ -99,6 +100,11 @@ func witnessPuts(entry raftpb.Entry) [][]string {
 
 // witnessMessage logs a message just before it is encoded ("send"), or just after it was decoded ("receive").
 func witnessMessage(event, channel, connection string, m *raftpb.Message) {
+	witnessLine(event, m, fields{"channel": channel, "connection": connection})
+}
+
+// witnessLine logs a message, with the fields that say which way it took.
+func witnessLine(event string, m *raftpb.Message, way fields) {
 	if witnessFile == nil || isLinkHeartbeatMessage(m) {
 		return
 	}
@@ -116,20 +122,23 @@ func witnessMessage(event, channel, connection string, m *raftpb.Message) {
 	if m.Snapshot != nil {
 		snapshotIndex = m.Snapshot.Metadata.Index
 	}
-	witnessEvent(event, timeNs, fields{
-		"channel": channel, "connection": connection, "from": types.ID(m.From).String(), "to": types.ID(m.To).String(),
+	line := fields{
+		"from": types.ID(m.From).String(), "to": types.ID(m.To).String(),
 		"kind": m.Type.String(), "term": m.Term, "log_term": m.LogTerm, "index": m.Index, "commit": m.Commit,
 		"reject": m.Reject, "reject_hint": m.RejectHint, "snapshot_index": snapshotIndex, "entries": entries,
 		"context": hex.EncodeToString(m.Context[:min(32, len(m.Context))]),
-	})
+	}
+	maps.Copy(line, way)
+	witnessEvent(event, timeNs, line)
 }
 
 // witnessDecoded logs the next message of a stream, or the error with which the stream ends.
 func (cr *streamReader) witnessDecoded(m *raftpb.Message, err error) {
+	line := fields{"channel": string(cr.typ), "connection": cr.dialler, "peer": cr.peerID.String()}
 	if err == nil {
-		witnessMessage("receive", string(cr.typ), cr.dialler, m)
+		witnessLine("receive", m, line)
 		return
 	}
-	line := fields{"channel": string(cr.typ), "connection": cr.dialler, "from": cr.peerID.String(), "error": err.Error()}
+	line["error"] = err.Error()
 	witnessEvent("end", monotonicNs(), line)
 }
