@@ -81,7 +81,7 @@ def _check_times(run: Pairing, messages: list[Message]) -> Iterator[Mismatch]:
 
 def _check_stream_ends(run: Pairing) -> Iterator[Mismatch]:
     for end in run.nodes.stream_ends:
-        stream = f"{end.source}->{end.route.target} {end.route.channel}"
+        stream = f"{end.route.source}->{end.route.target} {end.route.channel}"
         if not _ORDERLY_END.search(end.error):
             yield Mismatch(Flaw.DAMAGED_STREAM, stream, end.error)
         elif end.time_ns > run.recording.zero_ns and not may_be_interrupted(run, end.time_ns):

@@ -11,10 +11,9 @@ from tests.witness.messages import Content, Entry, Header, Route, Sighting
 
 
 class StreamEnd(NamedTuple):
-    """The reader of a stream from ``source`` has given up."""
+    """The reader of a stream has given up."""
 
     time_ns: int
-    source: str
     route: Route
     error: str
 
@@ -62,7 +61,7 @@ class NodeLogs:
                     self.received.append(Sighting(time_ns, node, route, content))
             case "end":
                 route = Route.of(peer, node, line["channel"], line["connection"])
-                self.stream_ends.append(StreamEnd(time_ns, peer, route, line["error"]))
+                self.stream_ends.append(StreamEnd(time_ns, route, line["error"]))
 
     def _read_content(self, line: dict[str, Any]) -> Content:
         entries = tuple(

@@ -91,7 +91,7 @@ class Accounts:
         self.plan = replace(self.plan, rules=(*self.plan.rules, rule))
 
     def end_stream(self, error):
-        self.nodes.stream_ends.append(StreamEnd(self.recording.zero_ns + S, "n1", self.find().sent.route, error))
+        self.nodes.stream_ends.append(StreamEnd(self.recording.zero_ns + S, self.find().sent.route, error))
 
     def reverse_deliveries(self):
         posts = [each for each in self.nodes.received if not each.route.is_stream]
