@@ -218,7 +218,12 @@ class RunFolder:
     @property
     def size_bytes(self) -> int:
         """The allocated size on the disk."""
-        return sum(path.lstat().st_blocks * 512 for path in self.path.rglob("*"))
+        total = 0
+        for parent, folders, files in os.walk(self.path):
+            for name in folders + files:
+                with contextlib.suppress(FileNotFoundError):  # a live run and SQLite remove files at any time
+                    total += Path(parent, name).lstat().st_blocks * 512
+        return total
 
     @property
     def history(self) -> Path:

@@ -263,3 +263,21 @@ def test_a_store_that_somebody_removed_meanwhile_is_no_error(tmp_path: Path):
     shutil.rmtree(tmp_path / "store")
     folder.remove()
     assert not folder.path.exists()
+
+
+def test_files_that_vanish_while_a_run_is_measured_do_not_count(tmp_path: Path, monkeypatch):
+    folder = made(tmp_path)
+    size_bytes = folder.size_bytes
+    shared_memory = folder.path / "messages.sqlite-shm"
+    shared_memory.write_bytes(b"x" * 8192)
+    data = folder.path / "data"
+    data.mkdir()
+    lstat = Path.lstat
+
+    def remove_and_lstat(path):
+        shared_memory.unlink(missing_ok=True)
+        shutil.rmtree(data, ignore_errors=True)
+        return lstat(path)
+
+    monkeypatch.setattr(Path, "lstat", remove_and_lstat)
+    assert folder.size_bytes == size_bytes
