@@ -154,7 +154,8 @@ def list_missing_build_tools(machine: Machine, python: str, has_headers: bool) -
 
 def may_install(machine: Machine) -> bool:
     """Whether apt can be called, as root or through a sudo without password."""
-    return machine.is_root() or machine.run(["sudo", "-n", "true"])[0] == 0
+    # -k ignores a cached password, which the user typed for something else, and leaves it in place.
+    return machine.is_root() or machine.run(["sudo", "-n", "-k", "true"])[0] == 0
 
 
 def installs_unasked(machine: Machine) -> bool:
@@ -173,7 +174,7 @@ def install_packages(machine: Machine, packages: list[str], *, has_consent: bool
             "needed and not found: what Debian calls " + " ".join(packages) + "; install them as your system does",
             EXIT_USAGE,
         )
-    line = " && ".join(list_install_commands(manager, packages))
+    line = "; ".join(list_install_commands(manager, packages))  # one dead repository makes apt's update fail
     if not (has_consent or installs_unasked(machine)):
         command = format_command("sh", "-c", line) if manager == APT else suggest_command(packages, machine.has_command)
         verb, command = advise_as_root(machine, command)
@@ -182,7 +183,7 @@ def install_packages(machine: Machine, packages: list[str], *, has_consent: bool
 
     prefix = []
     if not machine.is_root():
-        prefix = ["sudo"] if has_consent else ["sudo", "-n"]
+        prefix = ["sudo"] if has_consent else ["sudo", "-n", "-k"]
     say(f"installing the missing packages with {manager}" if has_consent else f"installing {' '.join(packages)} (apt)")
     proxies = [f"{name}={shlex.quote(os.environ[name])} " for name in PROXIES if name in os.environ]  # sudo drops them
     script = f"export {''.join(proxies)}DEBIAN_FRONTEND=noninteractive LC_ALL=C; {line}"

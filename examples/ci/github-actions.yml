@@ -39,7 +39,7 @@ jobs:
 
       - name: Install raftmon
         run: |
-          sudo apt-get update -q
+          sudo apt-get update -q || true  # one dead repository makes it fail
           # fuse3 is for faults of disks
           sudo apt-get install -q -y gcc iptables libc6-dev fuse3 libnetfilter-queue-dev python3-dev python3-venv
           python3 -m venv "$VENV"
