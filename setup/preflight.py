@@ -18,6 +18,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, Literal
 
@@ -337,10 +338,10 @@ def _probe_server() -> str:
     return f"{', '.join(installed)} in {servers.cache_folder()}"
 
 
-def _probe_disk() -> str:
-    """Check that the current folder has enough free space, and fast enough syncs."""
-    free_mb = shutil.disk_usage(".").free // 1_000_000
-    with tempfile.NamedTemporaryFile(dir=".", prefix=".raftmon-doctor-") as file:
+def _probe_disk(folder: Path) -> str:
+    """Check that a folder has enough free space, and fast enough syncs."""
+    free_mb = shutil.disk_usage(folder).free // 1_000_000
+    with tempfile.NamedTemporaryFile(dir=folder, prefix=".raftmon-doctor-") as file:
         began = time.monotonic()
         for _ in range(_SYNCS):
             file.write(b"x" * 4096)
@@ -349,10 +350,21 @@ def _probe_disk() -> str:
         sync_ms = (time.monotonic() - began) * 1000 / _SYNCS
 
     if free_mb < _LEAST_FREE_MB:
-        raise OSError(errno.ENOSPC, f"{free_mb} MB free in {Path.cwd()}")
+        raise OSError(errno.ENOSPC, f"{free_mb} MB free in {folder}")
     if sync_ms > _SLOW_SYNC_MS:
-        raise RaftmonError(f"one fdatasync takes {sync_ms:.0f} ms in {Path.cwd()}: the slow disk will cause elections")
+        raise RaftmonError(f"one fdatasync takes {sync_ms:.0f} ms in {folder}: the slow disk will cause elections")
     return f"{free_mb / 1000:.0f} GB free, {sync_ms:.1f} ms per fdatasync"
+
+
+def _probe_store(folder: Path) -> str:
+    """Check that a folder can hold a run's control socket. One that Windows shares with Linux cannot."""
+    with (
+        tempfile.TemporaryDirectory(dir=folder, prefix=".raftmon-doctor-") as scratch,
+        contextlib.chdir(scratch),  # a socket's path has at most 107 bytes
+        socket.socket(socket.AF_UNIX) as listener,
+    ):
+        listener.bind("monitor.sock")
+    return f"sockets work in {folder}"
 
 
 def _probe_system_calls() -> str:
@@ -373,7 +385,6 @@ OUTSIDE: tuple[HostProbe, ...] = (
     HostProbe("private mounts", _probe_private_mounts),
     HostProbe("system calls", _probe_system_calls, essential=False),
     HostProbe("server binary", _probe_server, essential=False),
-    HostProbe("disk", _probe_disk, essential=False),
 )
 IN_SANDBOX: tuple[HostProbe, ...] = (
     HostProbe("veth pairs", _probe_veth),
@@ -436,6 +447,8 @@ def advice(name: str, answer: ProbeResult, facts: Facts) -> str:
         if answer.errno in (errno.EACCES, errno.EROFS):
             return "run in a folder that you can write, or give --store one"
         return "free some space, or run in a folder on a faster disk with more room"
+    if name == "store":
+        return "a run makes a socket in its store: give --store a folder on a Linux file system"
     return ""
 
 
@@ -466,6 +479,15 @@ def examine(
     else:
         findings += [ProbeReport(probe.name, "skipped", "there is no sandbox to try it in") for probe in in_sandbox]
     return findings + [_make_report(probe, asking(probe), facts) for probe in optional]
+
+
+def examine_store(store: Path) -> list[ProbeReport]:
+    """Try a store, or the folder in which it would be made. Return a report for each probe."""
+    folder = next(filter(os.path.exists, (store.absolute(), *store.absolute().parents)))
+    probes = [HostProbe("disk", partial(_probe_disk, folder), essential=False)]
+    if folder.is_dir() and os.access(folder, os.W_OK):  # otherwise the first probe warns
+        probes.append(HostProbe("store", partial(_probe_store, folder)))
+    return [_make_report(probe, ask(probe), Facts.read()) for probe in probes]
 
 
 def _make_report(probe: HostProbe, answer: ProbeResult, facts: Facts) -> ProbeReport:

@@ -1,5 +1,5 @@
 """Check that this machine can run raftmon by trying everything a run needs: namespaces, veths, iptables, a packet
-through a queue, a rewritten TCP connection. Runs in sandboxes; changes nothing on the machine.
+through a queue, a rewritten TCP connection, the store. Runs in sandboxes; changes nothing on the machine.
 
 Exit status: 0 if raftmon can run here (warnings allowed), 70 if not.
 
@@ -16,7 +16,7 @@ from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
 from raftmon.monitor.attach.chains import find_stale
 from raftmon.setup.errors import EXIT_INTERNAL, NEEDS_LINUX, RaftmonError
-from raftmon.setup.preflight import ProbeReport, examine, fit
+from raftmon.setup.preflight import ProbeReport, examine, examine_store, fit
 from raftmon.setup.speedups import loader
 from raftmon.setup.speedups.compiler import find_obstacle
 from raftmon.setup.util.syscalls import is_linux
@@ -27,13 +27,14 @@ _MARKS = {"ok": "ok", "warning": "WARN", "failed": "FAIL", "skipped": "-"}
 @command(__doc__)
 def parser(options: CommandParser) -> None:
     options.share("json")
+    options.add_store()
 
 
 def main(arguments: argparse.Namespace) -> int:
     """Probe the machine and print the results. Return 0 if raftmon can run here, else 70."""
     if not is_linux():
         raise RaftmonError(NEEDS_LINUX)
-    findings = [*examine(), _check_compiled_modules()]
+    findings = [*examine(), *examine_store(arguments.store), _check_compiled_modules()]
     for chain in find_stale():
         why = f"{chain.name} of a killed monitor is in force"
         advice = f"remove it: {chain.removal()}"

@@ -153,7 +153,8 @@ def _listen(path: Path) -> socket.socket:
         listener.listen(_MAX_CLIENTS)
     except OSError as error:
         listener.close()
-        raise InputError(f"cannot make the control socket {path}: {error.strerror}; choose another folder") from error
+        advice = "choose a folder that can hold sockets, for a run with --store"
+        raise InputError(f"cannot make the control socket {path}: {error.strerror}; {advice}") from error
     finally:
         os.umask(old_umask)
     return listener

@@ -160,7 +160,9 @@ _NOISE = "Ignoring invalid max threads value"  # libfuse 3.14 prints this about 
 
 def why_not() -> str | None:
     """Return what is missing to serve a disk on this machine, or None."""
-    if not os.access("/dev/fuse", os.R_OK | os.W_OK):
+    try:
+        os.close(os.open("/dev/fuse", os.O_RDWR))  # a container may have the device's file on a kernel without FUSE
+    except OSError:
         return "/dev/fuse cannot be opened (load the kernel module fuse, or give the container the device)"
     try:
         import mfusepy  # noqa: F401

@@ -86,6 +86,19 @@ def test_the_dev_container_has_the_options_for_root():
     assert (" ".join(options), container["remoteUser"]) == (refusals.CONTAINER_OPTIONS[True], "root")
 
 
+def test_the_dev_container_keeps_its_store_in_a_volume():
+    (mount,) = json.loads((ROOT / ".devcontainer/devcontainer.json").read_text())["mounts"]
+    assert {"type=volume", "target=${containerWorkspaceFolder}/store"} < set(mount.split(","))
+
+
+def test_the_dev_container_starts_on_a_host_without_fuse(tmp_path):
+    container = json.loads((ROOT / ".devcontainer/devcontainer.json").read_text())
+    assert container["runArgs"] == ["--device-cgroup-rule=c 10:229 rwm"], "--device fails if the host lacks the device"
+    command = container["postStartCommand"].replace("/dev/fuse", str(tmp_path / "fuse"))
+    started = subprocess.run(["/bin/sh", "-c", command], env={"PATH": str(tmp_path)}, capture_output=True, text=True)
+    assert (started.returncode, "mknod" in started.stderr) == (0, True)
+
+
 def test_a_host_without_sudo_is_not_told_to_use_it():
     assert "sudo" not in diagnose(errno.EPERM, Facts(apparmor_restricts=1, has_sudo=False)).format_line()
 
