@@ -27,7 +27,7 @@ from raftmon.driver.checkers.base import (
     Valid,
 )
 from raftmon.driver.checkers.stores_agree import StoresAgree
-from raftmon.driver.checkers.wire.checker import Wire
+from raftmon.driver.checkers.wire.checker import Wire, describe_unseen
 from raftmon.driver.quantities import counted, enumerate_nodes
 from raftmon.driver.storage.crashes import KNOWN_CRASH, list_crashes
 from raftmon.driver.storage.damage import DamageGuard
@@ -162,7 +162,7 @@ def _read_checkers(results: StoredResults, run_verdict: Valid) -> Iterator[Concl
 
         text = _describe_success(result, node_count) if result.valid is Valid.YES else result.finding
         if result.valid is Valid.YES and name == Invariants.name and results.get("test", {}).get("rule"):
-            text = f"no other violation in {counted(result.details.get('messages', 0), 'message')}"
+            text = _describe_messages(result, "no other violation")  # than the one that a directed test found
         text += "".join(describe_repeat(rows[other]) for other, original in repeats.items() if original == name)
         if has_several_on_history and name not in _LABELS:
             text = f"{name}: {text}"
@@ -186,10 +186,7 @@ def _describe_success(result: Result, node_count: int) -> str:
     """Return the short form of a valid result."""
     details = result.details
     if result.checker == Invariants.name and "messages" in details:
-        text = f"no violation in {counted(details['messages'], 'message')}"
-        if skipped := details.get(UNDERSTOOD, {}).get("passed_over"):
-            text += f"; {counted(skipped, 'byte')} could not be decoded"
-        return "; ".join([text, *details.get("caveats", ())])
+        return _describe_messages(result, "no violation")
     if result.checker == StoresAgree.name and len(nodes := details.get("stores", ())) > 1:
         are_all = len(nodes) == node_count > _MOST_NAMES
         return f"{f'all {node_count} nodes' if are_all else enumerate_nodes(nodes)} hold the same data"
@@ -197,8 +194,19 @@ def _describe_success(result: Result, node_count: int) -> str:
         text = f"the log's {counted(details['entries'], 'committed write')} and the history agree"
         if truncated := details.get("truncated"):
             text += f"; of {counted(truncated, 'long value')}, only the beginning was compared"
+        if unseen := details.get("unseen"):
+            text += f"; {describe_unseen(unseen)}"
         return text
     return result.finding
+
+
+def _describe_messages(result: Result, finding: str) -> str:
+    """Return what the checks of the messages found, with the limits of those checks."""
+    details = result.details
+    text = f"{finding} in {counted(details.get('messages', 0), 'message')}"
+    if skipped := details.get(UNDERSTOOD, {}).get("passed_over"):
+        text += f"; {counted(skipped, 'byte')} could not be decoded"
+    return "; ".join([text, *details.get("caveats", ())])
 
 
 def _describe_availability(results: StoredResults, incidents: list[Incident]) -> list[str]:

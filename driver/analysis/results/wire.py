@@ -16,6 +16,7 @@ from rich.filesize import decimal
 
 from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.results.final_log import find_final_terms
+from raftmon.driver.analysis.results.log_gaps import find_log_gaps
 from raftmon.driver.analysis.results.rule_outcomes import get_decoder_counts, is_encrypted
 from raftmon.driver.analysis.results.spellings import LongValues, RespelledKeys
 from raftmon.driver.checkers.base import Result, Valid
@@ -252,6 +253,10 @@ _SHOWN = 5
 _SILENT_BYTES = 10_000  # a capture of this size may have only its header and failed handshakes
 _COMPARED_WORKLOADS = ("register", "uniform", "reads")
 _MISSED = ("unparsed_bytes", "hole_bytes", "lost_at_join")
+_KEY_IN_SEVERAL_LOGS = """
+    SELECT key FROM entries JOIN messages ON messages.id = message
+    WHERE key != '' AND operation != 'conf_change' GROUP BY key HAVING count(DISTINCT grp) > 1
+"""
 _UNREAD = ("unparsed_bytes", "skipped_bytes", "foreign_bytes")
 
 
@@ -476,6 +481,9 @@ def _why_log_is_not_comparable(connection: sqlite3.Connection) -> str:
         return "the messages do not show which entries are committed"
     if WRITE not in operation_effects(connection).values():
         return "no entry was recognized as a plain write"
+    # Indexes order the writes of a key only within one log. A restore, for example, begins another under a new name.
+    if len(list_replicating_groups(connection)) > 1 and connection.execute(_KEY_IN_SEVERAL_LOGS).fetchone():
+        return "a key was written in several logs, as after a restore"
     return ""
 
 
@@ -507,9 +515,12 @@ def _compare_with_log(
     # A user's codec may ignore connections that have entries. Built-in codecs ignore only others.
     foreign = bool(decoder_counts.get("foreign_bytes")) and _has_own_codec(connection)
     codec_error = str(decoder_counts.get("unparsed_first") or "")
-    wire = Wire(puts, complete=complete, foreign=foreign, unsaid=unsaid, not_understood=codec_error)
+    last_write_ns = max((write.end_ns for write in history if write.f in ("write", "cas") and write.ok), default=0)
+    gaps = {group: find_log_gaps(connection, group, last_write_ns) for group in {put.group for put in puts}}
+    wire = Wire(puts, complete=complete, foreign=foreign, unsaid=unsaid, not_understood=codec_error, gaps=gaps)
     results = [check_safely(wire, history)]
-    if workload == "reads":
+    # RevisionReads derives each value from the log, so it needs all writes. The workload's own checker needs no log.
+    if workload == "reads" and not results[0].details.get("unseen"):
         results.append(check_safely(RevisionReads(puts, complete=complete), history))
 
     if long_values is not None and long_values.has_unmatched_spelling and results[0].valid is Valid.NO:

@@ -8,13 +8,16 @@ With a known log, linearizability needs no search. A write takes effect at the i
 index at which the log has its value. In the order of their calls, each read takes the lowest such index that is not
 below those of the operations that had returned before. If the value was overwritten earlier, or is written by an
 operation that is called later, no order explains the read.
+
+The recorded log is not always the whole log. A clause that accuses a server of a *missing* entry is therefore left out
+for each write that may be in a gap of it. The comment at each clause says what else it assumes.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from heapq import heappop, heappush
 from itertools import accumulate
@@ -133,6 +136,11 @@ def check_order(
 
     A write takes effect at the place of its entry. A read takes effect at the lowest place that has its value and is
     not below any operation that had returned before. Pairs in ``repeated`` are skipped, as their entry is unclear.
+
+    No linearizable server that applies its log in order can contradict this. Could a gap in the log make it seem so?
+    No: an unseen entry only lets the value before it appear to last longer, which excuses reads and accuses none, and
+    operations on its own value have no place. A recording that has lost messages is different, because it may show an
+    entry that was replaced later. The caller does not check the order then.
     """
     located = _locate((*writes, *reads), entries, repeated, initial)
     later_writes = _LaterWrites(located)
@@ -203,11 +211,16 @@ def _spans(entries: Mapping[int, Committed], initial: Any) -> dict[tuple[Any, An
 
 @dataclass(slots=True)
 class CommittedPuts:
-    """The committed puts by ``Committed.place``, and the places of each (key, value) and of each key's changes."""
+    """The committed puts by ``Committed.place``, and the places of each (key, value) and of each key's changes.
 
+    ``unseen`` are the (key, value) pairs that lack an entry, which may be in a gap.
+    """
+
+    group: str = ""
     entries: dict[int, Committed] = field(default_factory=dict)
     places: dict[tuple[Any, Any], list[int]] = field(default_factory=dict)
     of_key: dict[Any, list[int]] = field(default_factory=dict)
+    unseen: set[tuple[Any, Any]] = field(default_factory=set)
 
 
 class Wire:
@@ -223,7 +236,8 @@ class Wire:
     ``initial`` is the value of keys before the first entry. ``unsaid`` are operations in the log whose effect is not
     defined. They may have changed any key, so only writes are then compared. ``not_understood`` describes the first
     unreadable message. ``details``: ``entries``, ``writes``, ``reads``, ``repeated`` (pairs left out), ``unsaid``,
-    ``truncated`` (entries whose values were compared only as far as they are recorded).
+    ``truncated`` (entries whose values were compared only as far as they are recorded), ``unseen`` (writes that may
+    be in a gap). ``gaps`` has for each group the index at which each gap ends, and a time by which it had ended.
     If the run's system promises local reads, only the final reads must be up to date.
     """
 
@@ -241,12 +255,14 @@ class Wire:
         initial: Any = None,
         unsaid: Sequence[str] = (),
         not_understood: str = "",
+        gaps: Mapping[str, Mapping[int, int]] | None = None,
     ) -> None:
         """Keep the recorded log, and prepare the reason to give if gaps in it make the verdict unknown.
 
         ``foreign``: no codec reads some connections. ``unsaid``: the kinds of entries whose effect is not defined.
         """
         self._committed = committed
+        self._gaps = gaps or {}
         self._complete = complete
         self._fully_decoded = complete and not foreign
         self._initial = same_text(initial)
@@ -300,7 +316,8 @@ class Wire:
         """Return the verdict. If the recording has gaps, a missing entry makes it only unknown."""
         entries = sum(len(log.entries) for log in logs)
         truncated = sum(entry.is_truncated for log in logs for entry in log.entries.values())
-        missing = ("acked-not-committed", "read-never-committed")
+        unseen = sum(len(log.unseen) for log in logs)
+        missing = ("acked-not-committed", "read-never-committed", "failed-but-committed")
         doubtful = [] if self._fully_decoded else [name for name in missing if name in findings.counts]
         unknown = None
         if not entries:
@@ -317,10 +334,12 @@ class Wire:
                 f"; of {counted(truncated, 'long value')}, the bytes after the first {RECORDED_BYTES} are not recorded "
                 "and were not compared"
             )
+        if unseen:
+            agreement += f"; {describe_unseen(unseen)}"
         result = findings.result(
             self.name,
             good=agreement,
-            details={**sizes, "unsaid": self._unknown_effects, "truncated": truncated},
+            details={**sizes, "unsaid": self._unknown_effects, "truncated": truncated, "unseen": unseen},
             harmless=doubtful,
             unknown=unknown,
         )
@@ -346,16 +365,21 @@ class Wire:
             writers.setdefault(_key_and_value(operation), []).append(operation)
         repeated = {pair for pair, attempts in writers.items() if len(attempts) > 1}
         repeated |= {pair for pair, places in log.places.items() if len(places) > 1}
+        log.unseen = set(_find_unseen_writes(writers, log, self._gaps.get(log.group, {})))
         _check_writes(writers, log, repeated, findings, complete=self._fully_decoded)
         if self._unknown_effects:
             return len(repeated)
 
+        # A server applies only committed entries, so each value that it returns has one. That assumes that no entry
+        # of unknown effect has made the value, and that the value's entry is not in a gap.
         for read in reads:
             key, value = _key_and_value(read)
-            if value != self._initial and (key, value) not in log.places:
+            if value != self._initial and (key, value) not in log.places and (key, value) not in log.unseen:
                 sentence = f"{read.key} was read as {read.value!r}, and the final committed log has no such entry"
                 findings.add("read-never-committed", sentence, [read], key=read.key)
 
+        # A server invents no values. Could another client have written this one? Not to a key of the history: every
+        # checker assumes that the history has all writes of its keys. Other keys, such as the server's own, are free.
         keys = {key for key, _ in (*writers, *map(_key_and_value, reads))}
         for (key, value), places in log.places.items():
             if key in keys and value is not None and (key, value) not in writers:
@@ -369,6 +393,34 @@ class Wire:
         if self._fully_decoded:
             check_order(log.entries, writes, reads, repeated, self._initial, findings)
         return len(repeated)
+
+
+def _find_unseen_writes(
+    writers: dict[tuple[Any, Any], list[Operation]], log: CommittedPuts, gaps: Mapping[int, int]
+) -> Iterator[tuple[Any, Any]]:
+    """Yield the (key, value) of each write that lacks an entry, and that was in progress during one of the gaps.
+
+    A gap begins when the write before it was called. The time at which that write was sent would be too late, because
+    a sole voter may send it to a new member long after it has committed the next ones.
+    """
+    entries = [log.entries[place] for place in sorted(log.entries)]
+    periods = []
+    for index, stop_ns in gaps.items():
+        position = bisect_left(entries, index, key=lambda entry: entry.index)
+        before = writers.get((entries[position - 1].key, entries[position - 1].value), []) if position else []
+        periods.append((min((write.call_ns for write in before), default=0), stop_ns))
+
+    for pair, operations in writers.items():
+        attempts = [operation for operation in operations if not operation.failed]
+        if len(attempts) > len(log.places.get(pair, ())) and any(
+            write.call_ns <= stop_ns and start_ns <= write.end_ns for write in attempts for start_ns, stop_ns in periods
+        ):
+            yield pair
+
+
+def describe_unseen(count: int) -> str:
+    """Return the caveat for writes that may be in a gap of the log."""
+    return f"{counted(count, 'write')} not compared: the messages lack a part of the log, as with a sole voter"
 
 
 def _describe_agreement(entries: int, writes: list[Operation], reads: int, unsaid: Sequence[str]) -> str:
@@ -390,9 +442,10 @@ def _build_logs(committed: Iterable[Committed], findings: Findings) -> list[Comm
     """Return one log per Raft group, and at least one. Report different entries that were committed at one index."""
     logs: dict[str, CommittedPuts] = {}
     for given in committed:
-        log = logs.setdefault(given.group, CommittedPuts())
+        log = logs.setdefault(given.group, CommittedPuts(given.group))
         entry = replace(given, key=same_text(given.key), value=same_text(given.value))
         other = log.entries.setdefault(entry.place, entry)
+        # State Machine Safety. It assumes one log per group's name, so the caller leaves out a log that was replaced.
         if (other.term, other.key, other.value) != (entry.term, entry.key, entry.value):
             sentence = (
                 f"two entries were committed at index {entry.index}: {other.key} = {other.value} of term {other.term} "
@@ -426,11 +479,16 @@ def _check_writes(
         places = log.places.get(pair, [])
         write = operations[0]
         acknowledged = [operation for operation in operations if operation.ok]
-        if len(acknowledged) > len(places):
+        # A server acknowledges a write only once it is committed, and every later leader has it (Leader Completeness).
+        # Must the recording have it too? Only if it crossed a link as an entry that the codec understands.
+        if len(acknowledged) > len(places) and pair not in log.unseen:
             sentence = (
                 f"{acknowledged[-1].f} of {value} to {key} was acknowledged, and the final committed log lacks it"
             )
             findings.add("acked-not-committed", sentence, acknowledged[-1:], key=write.key)
+        # A write has failed only if it certainly has no effect; a timeout is not a failure. But may a server not commit
+        # an entry, and refuse it when it applies it? Yes, so the caller leaves out such conditional entries. If
+        # messages were lost, so may be those that replaced this entry, and the finding makes the verdict unknown.
         if places and all(operation.failed for operation in operations):
             sentence = f"{write.f} of {value} to {key} failed, yet index {_index(places[0])} commits it"
             findings.add("failed-but-committed", sentence, [write], key=write.key)
@@ -438,6 +496,8 @@ def _check_writes(
         if pair in repeated or not places or not complete:
             continue  # order and times need a complete recording
         entry = log.entries[places[0]]
+        # No server knows a value before a client sends it. Clients and the monitor read the same clock, that of their
+        # one host, which no fault on a node's clock changes.
         if entry.time_ns < write.call_ns:
             sentence = f"{key} = {value} was committed at index {entry.index} before its {write.f} was called"
             findings.add("committed-before-call", sentence, [write], key=write.key, at_ns=entry.time_ns)
@@ -446,7 +506,10 @@ def _check_writes(
 
 
 def _check_cas(cas: Operation, entry: Committed, log: CommittedPuts, findings: Findings) -> None:
-    """Check that the key's entry before that of an acknowledged cas has the value that the cas expected."""
+    """Check that the key's entry before that of an acknowledged cas has the value that the cas expected.
+
+    A server applies entries in order, so that is the value that it compared, unless another entry is in a gap between.
+    """
     places_of_key = log.of_key[entry.key]
     position = places_of_key.index(entry.place)
     if position == 0:
@@ -454,7 +517,7 @@ def _check_cas(cas: Operation, entry: Committed, log: CommittedPuts, findings: F
 
     before = log.entries[places_of_key[position - 1]]
     expected = same_text(cas.value[0])
-    if before.value != expected:
+    if before.value != expected and (entry.key, expected) not in log.unseen:
         sentence = (
             f"cas of {cas.key} from {expected} to {entry.value} was acknowledged, but index {before.index} had set "
             f"it to {before.value}, and index {entry.index} follows"

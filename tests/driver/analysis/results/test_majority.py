@@ -30,10 +30,10 @@ def write(call_s, return_s, node="n1", f="write", **more):
 LEADS = (says(0),)
 
 
-def judged(*operations, windows=CUT, events=LEADS, needs=True, raft=False):
+def judged(*operations, windows=CUT, events=LEADS, needs=True, **options):
     plan = {"nodes": dict.fromkeys(NODES), "needs_majority": needs, "began_ns": 0}
     monitor = {"rule_windows": windows}
-    found = majority_result(history(*operations), plan, monitor, parse_log(events), raft=raft)
+    found = majority_result(history(*operations), plan, monitor, parse_log(events), **options)
     return (found[0].valid, found[0].sentence) if found else (None, "")
 
 
@@ -82,7 +82,16 @@ def test_whether_a_majority_is_needed_is_known_of_raft_and_of_what_the_adapter_s
 
 def test_a_cluster_whose_members_changed_is_not_asked():
     removed = {"event": "fault started", "fault": "member-remove", "time_ns": 0}
-    assert judged(write(3, 3.1), events=[says(0), removed]) == (None, "")
+    valid, sentence = judged(write(3, 3.1), events=[says(0), removed])
+    assert valid is Valid.YES
+    assert "whether n1 had a majority during a cut was not checked" in sentence
+
+
+@pytest.mark.parametrize(("changed_s", "valid"), [(1, Valid.YES), (8, Valid.NO)])
+def test_only_writes_before_a_change_of_members_by_a_test_or_a_tool_count(changed_s, valid):
+    removed = {"event": "member changed", "node": "n2", "role": "removed", "time_ns": changed_s * S}
+    assert judged(write(3, 3.1), events=[says(0), removed])[0] is valid
+    assert judged(write(3, 3.1), removed_ns=changed_s * S)[0] is valid
 
 
 def test_a_cut_that_packets_could_pass_isolates_nobody():
