@@ -1,4 +1,4 @@
-"""The last phase of a run: after the heal, what is stored is read through every node, and the stores are compared.
+"""The last phase of a run: after the heal, what is stored is read through every voter, and the stores are compared.
 
 A write that was acknowledged and lost would otherwise only show if some client happened to read its key again. Which
 calls these are is the workload's to say (``last_calls``); one that has none is left alone. What no node answered is
@@ -64,15 +64,14 @@ def read_back(
     say: Callable[[str], None] = lambda _text: None,
     most_s: float = MOST_S,
 ) -> FinalReads:
-    """Make a workload's last calls once through every node, and append them to the history, with own process ids.
+    """Make a workload's last calls once through every voter, and append them to the history, with own process ids.
 
     The history is in ``folder``, by default the cluster's. If ``most_s`` seconds are too short for all calls, each node
     begins at another place of one ``random`` order, so that as many as possible are answered by some node. ``say`` is
     called with the progress.
     """
-    topology = cluster.topology
     history = (folder or cluster.folder).history
-    nodes = topology.nodes
+    nodes = cluster.list_voters()
     if not nodes or not (last_calls := hooks(workload).last_calls()):
         return FinalReads()
 
@@ -132,17 +131,16 @@ def read_back(
 def _make_readers(
     cluster: Cluster, workload: Workload, events: EventWriter, op_timeout_s: float, lagging: Sequence[str]
 ) -> list[_NodeReader]:
-    """Return a reader for each node. All reads of the ``lagging`` nodes fail, because their data may be stale."""
+    """Return a reader for each voter. All reads of the ``lagging`` nodes fail, because their data may be stale."""
     topology = cluster.topology
+    nodes = cluster.list_voters()
     readers = []
-    for number, node in enumerate(topology.nodes):
+    for number, node in enumerate(nodes):
         connect = functools.partial(compatible_call, cluster.adapter.connect, node, op_timeout_s, topology=topology)
         if node.name in lagging:
             connect = functools.partial(_refuse_stale_node, node.name)
         where = {"node": node.name, "host": "driver"}
-        session = ClientSession(
-            connect, workload, events, FIRST_PROCESS + number, step=len(topology.nodes), where=where
-        )
+        session = ClientSession(connect, workload, events, FIRST_PROCESS + number, step=len(nodes), where=where)
         readers.append(_NodeReader(node.name, session))
     return readers
 
@@ -229,14 +227,14 @@ _MOST_KEYS = 5_000_000  # of a node, that are compared one by one
 
 
 def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = None) -> None:
-    """Record the hash of every node's data at the newest revision of all nodes, which slow ones have to reach first.
+    """Record the hash of every voter's data at the newest revision of all voters, which slow ones have to reach first.
 
     If all nodes have applied the same log index, none is slow, and each is queried at its own revision. If hashes or
     revisions differ, the first differing keys are recorded, too. Nothing happens if the system has neither the
     capability Hash nor Inspect. ``folder`` is the cluster's by default.
     """
     adapter = cluster.adapter
-    nodes = cluster.topology.nodes
+    nodes = cluster.list_voters()
     hashes = capability(adapter, Hash)
     inspect = capability(adapter, Inspect)
     if hashes is None and inspect is not None:

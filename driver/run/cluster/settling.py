@@ -19,7 +19,7 @@ _MARKERS = itertools.count(1)
 
 
 def await_settled(cluster: Cluster, patience_s: float, *, may_be_stale: bool = False) -> list[str]:
-    """Write a marker, and return the nodes that do not return it within ``patience_s``.
+    """Write a marker, and return the voters that do not return it within ``patience_s``.
 
     A node that returns the marker has applied all earlier entries. Nothing is done unless reads are local, or
     ``may_be_stale`` for another reason.
@@ -29,8 +29,9 @@ def await_settled(cluster: Cluster, patience_s: float, *, may_be_stale: bool = F
 
     topology = cluster.topology
     marker = next(_MARKERS)
-    lagging = list(topology.node_names())
-    writers = itertools.cycle(topology.node_names())
+    voters = [node.name for node in cluster.list_voters()]
+    lagging = list(voters)
+    writers = itertools.cycle(voters)
 
     def connect(node: str) -> contextlib.closing[Client]:
         host = topology.host(node)
@@ -46,7 +47,7 @@ def await_settled(cluster: Cluster, patience_s: float, *, may_be_stale: bool = F
 
     def have_settled() -> bool:
         # The write is repeated until a node has it, because a faulty system may lose it.
-        if len(lagging) == len(topology.nodes):
+        if len(lagging) == len(voters):
             attempt(write_marker)
         for node in list(lagging):
             has_settled, _error = attempt(partial(has_marker, node))

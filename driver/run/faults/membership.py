@@ -182,6 +182,7 @@ class MemberChanges:
     def __init__(self, target: Target) -> None:
         self._target = target
         self._unstarted: dict[str, set[str]] = getattr(target, "unstarted_members", {})  # a user's stand-in has none
+        self._roles: dict[str, str] = getattr(target, "member_roles", {})
 
     def names(self, but: str = "") -> list[str]:
         """Return the names of the members, as reported by a node other than ``but``."""
@@ -288,6 +289,7 @@ class MemberChanges:
             why="the system refused to change its members",
             happened=lambda: done(self.names(but=change.node)),
         )
+        self._roles[change.node] = change.role
         time_ns = note_act(max(requests_ns, default=None))  # the earlier ones had no effect
         if isinstance(log := getattr(self._target, "log", None), EventLog):  # a user's stand-in for a cluster has none
             log.record(replace(change, time_ns=time_ns))

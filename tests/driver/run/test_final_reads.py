@@ -63,8 +63,14 @@ class System:
 def cluster(path, system, nodes):
     folder = SimpleNamespace(history=path)
     file_watch = SimpleNamespace(report=FileReport(warning=getattr(system, "warning", "")))
+    topology = Topology.star(nodes)
     return SimpleNamespace(
-        folder=folder, adapter=system, topology=Topology.star(nodes), check_alive=lambda: None, file_watch=file_watch
+        folder=folder,
+        adapter=system,
+        topology=topology,
+        list_voters=lambda: topology.nodes,
+        check_alive=lambda: None,
+        file_watch=file_watch,
     )
 
 

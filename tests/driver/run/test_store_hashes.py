@@ -56,8 +56,7 @@ def judged(tmp_path, monkeypatch):
         nodes = [SimpleNamespace(name=name) for name in stores]
         folder = RunFolder(Path(tempfile.mkdtemp(dir=tmp_path)))
         folder.save("config.json", {"config": {"options": options}})
-        topology = SimpleNamespace(nodes=nodes)
-        ask_stores(SimpleNamespace(adapter=system(stores), topology=topology, folder=folder), 1.0)
+        ask_stores(SimpleNamespace(adapter=system(stores), list_voters=lambda: nodes, folder=folder), 1.0)
         return stores_result(folder, list(stores))[0]
 
     return judge

@@ -44,3 +44,18 @@ def test_it_joins_the_members_that_there_are_at_its_start(cluster):
     cluster.start("n3")
     await_serving(cluster, "n3")
     assert sorted(cluster.members.roles()) == ["n1", "n2", "n3", "n4"]
+
+
+@pytest.mark.cluster(nodes=2, spares=1, server_flags=NO_WAIT)
+def test_the_last_voter_is_read_and_compared_and_loses_no_write(cluster, clients, history):
+    with clients.working(rate=20):
+        cluster.members.add("n3")
+        await_serving(cluster, "n3")
+        cluster.members.remove("n2")
+        cluster.members.remove("n1")
+        await_serving(cluster, "n3")
+        cluster.client("n3").write("k0", -1)
+
+    history.assert_stores_equal()
+    assert list(cluster.final_reads.by_node) == ["n3"]
+    assert list(cluster.activity.checked[-1].details["stores"]) == ["n3"]

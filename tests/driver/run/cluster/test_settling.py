@@ -36,8 +36,13 @@ class LaggingSystem:
         return SimpleNamespace(write=write, read=read, close=lambda: None)
 
 
+def make_cluster(system, alive):
+    topology = Topology.star(3)
+    return SimpleNamespace(adapter=system, topology=topology, alive=alive.split, list_voters=lambda: topology.nodes)
+
+
 def settle(system, alive):
-    return await_settled(SimpleNamespace(adapter=system, topology=Topology.star(3), alive=alive.split), 10)
+    return await_settled(make_cluster(system, alive), 10)
 
 
 @pytest.mark.parametrize(
@@ -64,7 +69,7 @@ def test_nothing_is_written_if_reads_are_linearizable(virtual_time):
 def test_a_deposed_leader_is_awaited_if_stale_reads_are_documented(virtual_time, name, waited_s):
     system = LaggingSystem(virtual_time, 3)
     system.promises = {}
-    cluster = SimpleNamespace(adapter=system, topology=Topology.star(3), alive=lambda: ["n3"])
+    cluster = make_cluster(system, "n3")
 
     assert await_settled(cluster, 10, may_be_stale=has_stale_reads(name)) == []
     assert round(virtual_time.elapsed_s) == waited_s
