@@ -96,6 +96,8 @@ class StoredFault(TypedDict, total=False):
     cuts: list[CutRow]
     at_sender: bool
     never_due: bool
+    lacked_leader: bool
+    has_own_receipt: bool
 
 
 class ConnectionWaitRow(TypedDict):

@@ -45,6 +45,7 @@ def check_experiment(history: History, faults: Sequence[FaultRow], counters: Cou
     shortfalls = [
         *find_rule_shortfalls(counters),
         *_find_fault_shortfalls(faults, counters),
+        *_find_leader_shortfall(faults),
         *_find_write_shortfall(history),
     ]
     if not shortfalls:
@@ -66,7 +67,7 @@ def collect_warnings(faults: Sequence[FaultRow], counters: Counters | None) -> l
             warnings.append(f"the fault {fault['name']} ended early, because its rules were healed or removed")
         if fault.get("unavailable") and not fault.get("never_due"):
             warnings.append(f"the fault {fault['name']} was not injected: {fault['unavailable']}")
-        elif fault.get("links") and (fault.get("receipt") or {}).get("verdict") == "inconclusive":
+        elif _met_nothing(fault):
             warnings.append(f"the fault {fault['name']} showed no effect: {fault['receipt']['sentence']}")
         elif _is_mismatch(fault) and (rival := _find_rival(fault, faults, counters)):
             warnings.append(f"the fault {fault['name']} is not confirmed, because {rival} hit the same node meanwhile")
@@ -93,6 +94,23 @@ def describe_failure(fault: FaultRow) -> str:
 
 def _is_mismatch(fault: FaultRow) -> bool:
     return (fault.get("receipt") or {}).get("verdict") == "mismatch"
+
+
+def _met_nothing(fault: FaultRow) -> bool:
+    """Whether a fault's receipt shows no effect. A user's fault on nodes may have an effect and no receipt."""
+    can_tell = fault.get("links") or fault.get("has_own_receipt")
+    return bool(can_tell) and (fault.get("receipt") or {}).get("verdict") == "inconclusive"
+
+
+def _find_leader_shortfall(faults: Sequence[FaultRow]) -> Iterator[Shortfall]:
+    """Yield a shortfall if every fault that was due was skipped for lack of a leader.
+
+    One such skip among other faults is only a warning, because those may have left the cluster without a leader.
+    """
+    due = [fault for fault in faults if not fault.get("never_due")]
+    if due and all(fault.get("lacked_leader") for fault in due):
+        sentence = "no fault was injected, because no leader was found"
+        yield Shortfall("faults", sentence, "let the faults name their nodes, as kill-n1 does, or start them later")
 
 
 def _find_fault_shortfalls(faults: Sequence[FaultRow], counters: Counters) -> Iterator[Shortfall]:

@@ -45,7 +45,7 @@ class Receipt(NamedTuple):
 
 
 def receipt_of(fault: Any, target: Target) -> Receipt:
-    """Return the fault's receipt. Call it just before the fault is healed. It never raises."""
+    """Return the fault's receipt. Call it just before the fault is healed. It raises only a user's SystemExit."""
     get_receipt = getattr(fault, "receipt", None)
     if get_receipt is None:
         return Receipt("inconclusive", "this fault provides no evidence of its effect")
@@ -149,7 +149,7 @@ class Background:
         self.over = threading.Event()
         self._name = name
         self._thread: threading.Thread | None = None
-        self._failure: Exception | None = None
+        self._failure: BaseException | None = None
 
     def begin(self, work: Callable[[], None]) -> None:
         """Start the thread."""
@@ -157,7 +157,7 @@ class Background:
         def run() -> None:
             try:
                 work()
-            except Exception as error:  # raised by ``end``, on a thread that can report it
+            except (Exception, SystemExit) as error:  # raised by ``end``, on a thread that can report it
                 self._failure = error
 
         note_act()

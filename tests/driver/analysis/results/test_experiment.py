@@ -188,3 +188,33 @@ def test_a_kill_by_a_rule_comes_first_and_excuses_no_anomaly(tmp_path):
     assert "rule mine killed n2" in render(results).splitlines()[1]
     assert "without faults" not in render(results)
     assert "no bug of the server" not in results.explanations[0]["blame"]
+
+
+def skip(reason: str, **fields: Any) -> dict[str, Any]:
+    return FaultRecord(PlannedFault("kill-leader", 1, 2), unavailable=reason, **fields).to_json()
+
+
+NO_LEADER = skip("no leader was found for 5 s", lacked_leader=True)
+
+
+@pytest.mark.parametrize(
+    ("faults", "valid"),
+    [
+        pytest.param([NO_LEADER, NO_LEADER], Valid.UNKNOWN, id="all"),
+        pytest.param([NO_LEADER, skip("the run ended", never_due=True)], Valid.UNKNOWN, id="all that were due"),
+        pytest.param([NO_LEADER, make_fault("kill-n1", "confirmed")], Valid.YES, id="some"),
+        pytest.param([skip("its trigger never fired")], Valid.YES, id="another reason"),
+    ],
+)
+def test_a_run_whose_faults_found_no_leader_is_unknown(tmp_path, faults, valid):
+    results = judge(tmp_path, faults=faults)
+    assert results.valid is valid
+    assert "was not injected" in results.warnings[0]
+
+
+@pytest.mark.parametrize("has_own_receipt", [True, False])
+def test_a_fault_on_a_node_that_met_nothing_gets_a_warning(tmp_path, has_own_receipt):
+    fault = {**make_fault("full-disk", "inconclusive"), "has_own_receipt": has_own_receipt}
+    results = judge(tmp_path, faults=[fault])
+    assert results.valid is Valid.YES
+    assert any("full-disk showed no effect" in warning for warning in results.warnings) is has_own_receipt

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import sys
 import threading
 import time
 from pathlib import Path
@@ -7,9 +8,10 @@ from random import Random
 from typing import Any
 
 import orjson
+import pytest
 
 from raftmon.adapters.base import Indefinite
-from raftmon.driver.run.faults.base import Effect
+from raftmon.driver.run.faults.base import Background, Effect, Receipt
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultWorkers
 from raftmon.setup.util.eventlog import open_event_log
@@ -92,6 +94,58 @@ def test_a_fault_that_fails_is_healed_and_reported_and_ends_nothing(tmp_path: Pa
     assert fault.stopped
 
 
+class Exits:
+    """Calls sys.exit in one of its methods, as a converted script would."""
+
+    name = "exits"
+
+    def __init__(self, method: str) -> None:
+        self.calls: list[str] = []
+        self._method = method
+        self._background = Background(self.name)
+
+    def _enter(self, method: str) -> None:
+        self.calls.append(method)
+        if method == self._method:
+            sys.exit("tool not found")
+
+    def available(self, _target: object) -> None:
+        self._enter("available")
+
+    def start(self, _target: object, _random: Random) -> None:
+        self._enter("start")
+        self._background.begin(lambda: self._enter("background"))
+
+    def receipt(self, _target: object) -> Receipt:
+        self._enter("receipt")
+        return Receipt("confirmed", "it acted")
+
+    def stop(self, _target: object) -> None:
+        self._enter("stop")
+        self._background.end()
+
+
+@pytest.mark.parametrize("method", ["available", "start", "background", "receipt", "stop"])
+def test_a_fault_that_calls_sys_exit_has_failed_and_is_healed(tmp_path: Path, method: str):
+    fault = Exits(method)
+    crew = workers(tmp_path, FakeTarget(), [PlannedFault("halves", 0.0, 0.0)], make=lambda _planned: fault)
+    crew.begin(time.monotonic_ns())
+    join(crew)
+    assert "SystemExit: tool not found" in (crew.records[0].error or "")
+    assert ("stop" in fault.calls) is (method != "available")
+
+
+def test_a_fault_whose_trigger_never_fired_is_not_stopped(tmp_path: Path):
+    fault = Exits("stop")
+    target = FakeTarget()
+    target.fires = [waiting(state="expired")]
+    crew = workers(tmp_path, target, [PlannedFault("halves", 0.0, 0.0, when="MsgSnap")], make=lambda _planned: fault)
+    crew.begin(time.monotonic_ns())
+    join(crew)
+    assert (fault.calls, crew.records[0].error) == (["available"], None)
+    assert "never fired" in (crew.records[0].unavailable or "")
+
+
 def test_what_cannot_be_done_is_an_event_with_its_reason(tmp_path: Path):
     said: list[str] = []
     crew = workers(tmp_path, FakeTarget(3), [PlannedFault("majority-ring", 0.0, 1.0)], on_change=said.append)
@@ -100,6 +154,7 @@ def test_what_cannot_be_done_is_an_event_with_its_reason(tmp_path: Path):
     assert "at least 4 nodes" in (crew.records[0].unavailable or "")
     assert said == ["majority-ring cannot be done: majority-ring needs at least 4 nodes; this cluster has 3"]
     assert b"fault unavailable" in (tmp_path / "events.jsonl").read_bytes()
+    assert not crew.records[0].lacked_leader
 
 
 def test_recovery_after_the_heal_is_waited_for_and_timed(tmp_path: Path):
@@ -192,6 +247,7 @@ def test_a_fault_that_waits_for_a_leader_does_nothing_once_the_run_is_over(tmp_p
     target.leads = "n1"  # too late: the cluster is being healed
     crew.end(30)
     assert (target.log, crew.records[0].unavailable) == ([], "the run ended before a leader was found")
+    assert crew.records[0].lacked_leader
 
 
 def test_a_fault_that_has_acted_finishes_although_the_run_is_over(tmp_path: Path):
