@@ -19,6 +19,7 @@ from raftmon.driver.cli.guesses import (
 )
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.quantities import duration_s
+from raftmon.driver.storage.output_kinds import JUNIT, OutputKind
 from raftmon.driver.wrapping import terminal_columns, wrap_line
 from raftmon.setup.errors import EXIT_USAGE, InputError
 from raftmon.setup.process.limits import START_S, check_start_timeout
@@ -27,7 +28,7 @@ _SHARED: Mapping[str, tuple[str, str, Callable[[str], Any] | None]] = {
     "dask": ("--dask ADDRESS", "run on Dask: tcp://HOST:PORT, or local:N for N workers here", None),
     "jobs": ("--jobs N", "how many at a time, each in its own sandbox", int),
     "json": ("--json", "print the result as JSON", None),
-    "junit": ("--junit FILE", "also write JUnit XML, with a test case per row of the result", Path),
+    "junit": ("--junit FILE", "also write JUnit XML, with a test case per row of the result", JUNIT),
     "minutes": ("--minutes M", "approximate time limit", float),
     "options": ("options", "after --: options of raftmon run, for every run", None),
     "read": (
@@ -157,6 +158,12 @@ class CommandParser(argparse.ArgumentParser):
         if given:
             self.error("the run is named twice: leave --run out")
         setattr(arguments, self._run_argument, [arguments.named_run] if given == [] else arguments.named_run)
+
+    def check_outputs(self, arguments: argparse.Namespace) -> None:
+        """Raise InputError if an argument whose type is an ``OutputKind`` names a file of another kind."""
+        for action in self._actions:
+            if isinstance(action.type, OutputKind) and (target := getattr(arguments, action.dest)) is not None:
+                action.type.refuse_foreign(target)
 
     def print_help(self, file: Any = None) -> None:
         """Print the help, through the pager if it is long."""

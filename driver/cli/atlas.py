@@ -32,13 +32,12 @@ from raftmon.driver.releases.atlas import (
 from raftmon.driver.releases.atlas_page import html, markdown
 from raftmon.driver.releases.tables import merge_tables
 from raftmon.driver.scenarios.loader import LoadedScenario, load_scenario, scenarios
-from raftmon.driver.storage.atomic_write import refuse_foreign, written_whole
+from raftmon.driver.storage.atomic_write import written_whole
+from raftmon.driver.storage.output_kinds import ATLAS_TABLES, PAGE
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.matrix import Matrix, asked_system, split_list
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
-
-_PAGE_PREFIX = b"<!doctype html>"
 
 
 @command(__doc__)
@@ -62,8 +61,8 @@ def parser(options: CommandParser) -> None:
         default=[],
     )
     options.add("--runs N", "runs for each cell", int, default=3)
-    options.add("-o --output FILE", "the page", Path, default=Path("atlas.html"))
-    options.add("--markdown FILE", "also write the tables as Markdown", Path)
+    options.add("-o --output FILE", "the page", PAGE, default=Path("atlas.html"))
+    options.add("--markdown FILE", "also write the tables as Markdown", ATLAS_TABLES)
     options.share("jobs", "dask", "json", "options", workload="register", timeout="10m")
     options.add_store()
 
@@ -76,7 +75,6 @@ def main(arguments: argparse.Namespace) -> int:
         raise InputError("--recommended is about --systems: name them")
     if arguments.runs < 1 or (arguments.jobs is not None and arguments.jobs < 1):
         raise InputError("--runs and --jobs must be at least 1")
-    refuse_foreign(arguments.output, _PAGE_PREFIX, "page of raftmon")
     check_store(arguments.store)
 
     earlier_tables = [table for path in arguments.join for table in read_tables(path)]

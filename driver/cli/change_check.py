@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import argparse
 from dataclasses import asdict
-from pathlib import Path
 
 from rich.table import Table
 
@@ -32,6 +31,7 @@ from raftmon.driver.releases.regression import (
     FaultComparison,
     combine_verdicts,
 )
+from raftmon.driver.storage.output_kinds import CHANGE_COMMENT
 from raftmon.driver.trials.matrix import split_list
 from raftmon.driver.trials.sweep import junit
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID
@@ -48,7 +48,7 @@ def parser(options: CommandParser) -> None:
     options.add("--runs N", f"runs for each fault and server ({fewer})", int, default=FEWEST_RUNS)
     further = f"default: {MOST_RUNS}"
     options.add("--most-runs N", f"runs of each server if their results differ ({further})", int, default=MOST_RUNS)
-    options.add("--markdown FILE", "also write the answer as a comment for the pull request", Path)
+    options.add("--markdown FILE", "also write the answer as a comment for the pull request", CHANGE_COMMENT)
     options.share("junit", "json", "options", workload="register", seed=1, timeout="10m")
     options.add_store()
 

@@ -43,8 +43,9 @@ from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.field_overrides import BESIDE
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
-from raftmon.driver.storage.atomic_write import refuse_foreign, refuse_source
+from raftmon.driver.storage.atomic_write import refuse_source
 from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.output_kinds import PAGE
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.capture_reader import is_capture
@@ -108,7 +109,7 @@ def parser(options: CommandParser) -> None:
         float,
     )
     options.add("--tls-keys FILE", "for a capture: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
-    options.add("--html FILE", "draw the history and the verdict as one offline page", Path)
+    options.add("--html FILE", "draw the history and the verdict as one offline page", PAGE)
     options.add("-v --verbose", "for a run: print each checker's full result and its time instead of the summary")
     options.share("json")
     options.add_trust("of a run: ")
@@ -268,7 +269,6 @@ def _report(history: History, results: list[Result], seconds: float, arguments: 
     """Print the results, write the page of ``--html``, and return the exit status."""
     if arguments.html is not None:
         refuse_source(arguments.html, history.meta.source)
-        refuse_foreign(arguments.html, b"<!doctype html>", "page")
         from raftmon.driver.analysis.report.linearization import (
             write_page,  # with what it draws, only where it is asked for
         )

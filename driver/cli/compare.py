@@ -48,6 +48,7 @@ from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, list
 from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, locate_comparison, observe_systems
 from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, list_axes, markdown
 from raftmon.driver.scenarios.experiments.throughput_figure import draw_throughput
+from raftmon.driver.storage.output_kinds import FIGURE
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.matrix import Matrix, asked_system
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, InputError
@@ -169,7 +170,7 @@ def parser(options: CommandParser) -> None:
         float,
     )
     options.add("--csv FILE", "one line per run; with --scenarios, an existing file is continued", Path)
-    options.add("--svg FILE", "a figure of the throughput over time; with --scenarios, of the outages", Path)
+    options.add("--svg FILE", "a figure of the throughput over time; with --scenarios, of the outages", FIGURE)
     options.add("--markdown FILE", "scenarios: write the tables into the marked part of this page", Path)
     options.add("--resume", "continue the same command after an interruption")
     options.share("json", repeat=1, seed=1, jobs=1)

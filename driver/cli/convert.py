@@ -17,12 +17,13 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, read_history
 from raftmon.driver.histories.writers import WRITERS, keys_in_values, write_history
 from raftmon.driver.storage.atomic_write import refuse_source
+from raftmon.driver.storage.output_kinds import HISTORY
 
 
 @command(__doc__)
 def parser(options: CommandParser) -> None:
     options.add("source", "a history, or a run's folder; - is standard input", Path, metavar="IN")
-    options.add("target", "the file to write", Path, metavar="OUT")
+    options.add("target", "the file to write", HISTORY, metavar="OUT")
     options.add("--format NAME", f"of IN: auto, {', '.join(FORMATS)}", default="auto")
     options.share("read")
     options.add("--to NAME", f"of OUT: auto, {', '.join(WRITERS)}", default="auto")

@@ -19,6 +19,7 @@ from raftmon.driver.analysis.exports.tables import RunRows, write_tables
 from raftmon.driver.analysis.exports.traces import jaeger, otlp, write_perfetto, write_spans
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.message_source import add_message_source, message_source
+from raftmon.driver.storage.output_kinds import has_content
 from raftmon.driver.storage.private_data import is_private
 from raftmon.driver.storage.run_folder import RunFolder, find_run
 from raftmon.driver.storage.shared_copy import open_shared
@@ -58,6 +59,8 @@ def main(arguments: argparse.Namespace) -> int:
     for form in ("lua", "perfetto", "otlp", "jaeger", "zip"):
         if form in requested and getattr(arguments, form).exists():
             raise InputError(f"{getattr(arguments, form)} exists: name another file")
+    if arguments.pcapng is not None and has_content(arguments.pcapng):  # it may be a pipe to Wireshark
+        raise InputError(f"{arguments.pcapng} exists: name another file")
 
     if arguments.lua is not None:
         arguments.lua.write_bytes(files("raftmon.driver.analysis.exports").joinpath("raft_comments.lua").read_bytes())
@@ -112,8 +115,6 @@ def _export_pcapng(arguments: argparse.Namespace) -> None:
     with message_source(arguments) as source:
         if source.capture is None:
             raise InputError("there are no packets beside this record: name the capture or a run that recorded packets")
-        if arguments.pcapng.exists() and arguments.pcapng.samefile(source.capture):
-            raise InputError(f"{arguments.pcapng} is the capture itself: write to another file")
         blank = not arguments.private_data and is_private(RunFolder(source.capture.parent))
         try:
             packets, comments = write_commented_capture(

@@ -11,7 +11,6 @@ import argparse
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.registry import system_kind, with_server
@@ -24,6 +23,7 @@ from raftmon.driver.cli.run_options import draw_seed
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.topologies.registry import honour_latency
 from raftmon.driver.scenarios.experiments.reckon import FAILURES, count_clients
+from raftmon.driver.storage.output_kinds import RECKON_RESULTS
 from raftmon.setup.binaries.servers import spec_of
 from raftmon.setup.errors import InputError
 
@@ -60,7 +60,7 @@ def parser(options: CommandParser) -> None:
     options.add("--mtbf S", "intermittent faults: seconds between a cut and a heal", float, default=1)
     options.add("--kill-n N", "nodes that kill-n kills", int, default=0)
     options.add("--duration S", "seconds of work", float, default=60)
-    options.add("--result-location FILE", "reckon's result file", default="test.res")
+    options.add("--result-location FILE", "reckon's result file", RECKON_RESULTS, default="test.res")
     election = "election timeout of etcd in seconds; heartbeats are a tenth of it"
     options.add("--failure_timeout --failure-timeout S", election, float, default=1)
     options.add("-d", "a prompt with the cluster up, instead of an experiment", dest="debug")
@@ -79,7 +79,7 @@ def main(arguments: argparse.Namespace) -> int:
     """Make the experiment; write both results."""
     draw_seed(arguments)
     config = config_of(arguments)
-    target = Path(arguments.result_location)
+    target = arguments.result_location
     if not target.absolute().parent.is_dir():
         raise InputError(f"--result-location {target}: there is no folder {target.absolute().parent}")
     warn_of_ignored("reckon", arguments, _find_inapplicable(arguments))

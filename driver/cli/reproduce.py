@@ -34,6 +34,7 @@ from raftmon.driver.scenarios.runner import (
 from raftmon.driver.scenarios.tables import describe_scenarios, page, results, tabulate_scenarios, time_taken
 from raftmon.driver.search.api.report import check_scenario_report, report_scenario
 from raftmon.driver.storage.crashes import list_crashes
+from raftmon.driver.storage.output_kinds import BUG_REPORT, BUG_TABLE
 from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.setup.errors import EXIT_INVALID, InputError
 from raftmon.setup.plugins.registry import unknown
@@ -58,13 +59,13 @@ def parser(options: CommandParser) -> None:
     options.add(
         "--markdown FILE",
         "also write the table of results as Markdown; rows of other scenarios that are in the file stay",
-        Path,
+        BUG_TABLE,
     )
     options.add(
         "--report FILE.md",
         "also write a report for the project's issue tracker, with a tested script that needs only the server and "
         "its official client; for one scenario that is an API program",
-        Path,
+        BUG_REPORT,
     )
     options.share("json", repeat=1, jobs=_AT_ONCE, seed=1)
     options.add_start_timeout(default=None)  # a scenario may say it itself

@@ -20,6 +20,7 @@ from raftmon.driver.cli.console import print_json, say, show
 from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.cli.run_options import check_matrix
 from raftmon.driver.quantities import duration_s
+from raftmon.driver.storage.output_kinds import PARQUET, SWEEP_TABLE
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.campaign import workers
 from raftmon.driver.trials.matrix import LISTS, Cell, Matrix, split_list
@@ -47,8 +48,8 @@ def parser(options: CommandParser) -> None:
         choices=KEEP,
         default="all",
     )
-    options.add("--csv FILE", "also write the table of all runs as CSV", Path)
-    options.add("--parquet FILE", "also write it as Parquet (needs pyarrow)", Path)
+    options.add("--csv FILE", "also write the table of all runs as CSV", SWEEP_TABLE)
+    options.add("--parquet FILE", "also write it as Parquet (needs pyarrow)", PARQUET)
     options.share("repeat", "seed", "jobs", "dask", "junit", "json", "options", timeout="10m")
     options.add_store()
 

@@ -15,17 +15,6 @@ def refuse_source(target: Path, source: Path | None) -> None:
         raise InputError(f"{target} is the file that is read: write to another one")
 
 
-def refuse_foreign(target: Path, beginning: bytes, what: str) -> None:
-    """Raise InputError if ``target`` has content that does not start with ``beginning``, and so is not a ``what``."""
-    try:
-        with target.open("rb") as file:
-            foreign = target.is_file() and file.read(len(beginning)) not in (beginning, b"")
-    except OSError:  # it does not exist, or writing it will report the error
-        return
-    if foreign:
-        raise InputError(f"{target} is there already and is no {what}: name another file, or remove it")
-
-
 @contextmanager
 def written_whole(target: Path) -> Iterator[Path]:
     """Yield a temporary path to write to. It replaces ``target`` after the block, or is deleted if the block fails."""

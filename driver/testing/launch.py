@@ -20,6 +20,7 @@ from raftmon.adapters.options import system_option
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.adapters.registry import loads_user_code, system_meant, with_server
 from raftmon.driver.quantities import check_count, plain_number
+from raftmon.driver.storage.output_kinds import JUNIT
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing import scripts
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, InputError
@@ -281,6 +282,7 @@ def _run_rounds(
         junit_options = []
         if junit is not None:
             path = junit.with_stem(f"{junit.stem}-{number}") if rounds > 1 else junit
+            JUNIT.refuse_foreign(path)
             junit_options = [f"--junit-xml={path}"]
 
         status = _run_child([*command, *junit_options], poll)

@@ -151,7 +151,7 @@ def test_a_page_and_a_converted_history_replace_nobody_s_file(tmp_path: Path, ca
     notes = tmp_path / "notes.txt"
     notes.write_text("mine")
     for words, sentence in (
-        (["check", str(history), "--html", str(history)], "is the file that is read"),
+        (["check", str(history), "--html", str(history)], "is there already and is no page"),
         (["check", str(history), "--html", str(notes)], "notes.txt is there already and is no page"),
         (["convert", str(history), str(tmp_path / "link.jsonl")], "is the file that is read"),
     ):
