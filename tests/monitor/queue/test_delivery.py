@@ -1,4 +1,5 @@
 import functools
+import threading
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from raftmon.monitor.packets.addresses import AddressBook
 from raftmon.monitor.queue.delivery import Delivery, TaskPool
 from raftmon.monitor.rules.verdict import DROP, Copy, Task, Verdict
 from raftmon.setup.topology import Topology
+from raftmon.setup.util.waiting import eventually
 
 BOOK = AddressBook(MonitorConfig.of_topology(Topology.star(2), Path("/x"), monotonic_ns=1, wall_ns=2))
 
@@ -140,8 +142,6 @@ def test_packets_of_a_task_wait_for_its_end_in_order(bench):
 
 
 def test_packets_of_a_task_that_hangs_go_at_its_limit(bench):
-    import threading
-
     go = threading.Event()
     task = Task("hangs", lambda: go.wait(30), limit_s=1e-6)
     bench.perform(Verdict((Copy(),), "r", "held", task=task), now_ns=100)
@@ -150,6 +150,29 @@ def test_packets_of_a_task_that_hangs_go_at_its_limit(bench):
     assert bench.log == [("accept", delivered(b"hello"))]
     assert bench.tasks.timed_out == 1
     go.set()
+
+
+@pytest.mark.parametrize("hung", [1, 70])
+def test_tasks_that_hang_do_not_block_a_later_one(bench, hung):
+    go = threading.Event()
+    begun = threading.Semaphore(0)
+
+    def hang():
+        begun.release()
+        go.wait(60)
+
+    try:
+        for _ in range(hung):
+            task = Task("hangs", hang, limit_s=1e-6)
+            bench.tasks.start(task, 0)
+            assert begun.acquire(timeout=10)
+            assert bench.tasks.give_up(10**9) == [task]
+        later = Task("later", lambda: "ran")
+        bench.tasks.start(later, 0)
+        eventually(lambda: later.result == "ran", "the later task's result", 10)
+    finally:
+        go.set()
+        bench.tasks.close()
 
 
 def test_a_task_without_copies_starts_and_the_packet_is_dropped(bench):
