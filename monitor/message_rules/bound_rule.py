@@ -16,7 +16,7 @@ from typing import Any
 import orjson
 
 from raftmon.monitor.message_rules.triggers import ArmedTrigger, Trigger, TriggerWatch, message_seen, parse_trigger
-from raftmon.monitor.raft.message import MessageHead
+from raftmon.monitor.raft.message import LEADER_KINDS, MessageHead
 from raftmon.monitor.rules.actions.decision import Order
 from raftmon.monitor.rules.actions.kinds import Forge, Replay
 from raftmon.monitor.rules.conditions import Links, Never, both, either
@@ -125,6 +125,9 @@ class Replays:
         """Remember a message. If there are too many, the oldest is removed. ``action`` may be a function's result."""
         if (rule.name, action) in self._buffers or len(self._buffers) < _MAX_REPLAYS:
             self._ensure_buffer(rule, action, message.since_ns).messages.append(message)
+            # A function's trigger is armed only now, after the other triggers have seen this message.
+            if message.head.kind in LEADER_KINDS and message.head.term:
+                self._watch.assume_leader(message.link.source, message.head.term)
 
     def _replay(self, messages: deque[KeptMessage], _armed: ArmedTrigger) -> None:
         while messages:

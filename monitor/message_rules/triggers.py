@@ -330,6 +330,11 @@ class TriggerWatch:
         self._waiting.append(armed)
         return armed
 
+    def assume_leader(self, node: str, term: int) -> None:
+        """Begin with this leader, unless one is known. Call it after ``arm``: the leader may never send again."""
+        if self._newest.node is None:
+            self._newest.heard(node, term)
+
     def disarm(self, name: str) -> bool:
         """Remove a trigger, whatever its state. Return whether it existed."""
         armed = self.armed.pop(name, None)

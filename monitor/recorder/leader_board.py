@@ -185,6 +185,7 @@ def caught_up(folder: Path, timeout_s: float = 5.0) -> bool:
 
 
 _LEADER_SILENT_NS = 3_000_000_000
+_CATCH_UP_S = 2.0
 Roles = tuple[str, tuple[str, ...]]
 """The leader and the other nodes of its Raft group."""
 
@@ -208,7 +209,7 @@ class LeaderView:
             leader = heads.leader
             is_active = heads.heard_ns > record_now_ns(heads, time.monotonic_ns()) - _LEADER_SILENT_NS
         else:
-            nodes, leader, is_active = self._read_database(heads)
+            nodes, leader, _, is_active = self._read_database(heads)
 
         if nodes and self._watch.leader in self._names:  # triggers see messages before the recorder does
             leader = self._watch.leader
@@ -219,11 +220,27 @@ class LeaderView:
         followers = nodes.intersection(self._names) - {leader}
         return leader, tuple(sorted(followers))
 
-    def _read_database(self, heads: Heads | None) -> tuple[set[str], str | None, bool]:
-        """Return the nodes, the leader, and whether the leader sent a message recently."""
+    def find_latest(self) -> tuple[str, int] | None:
+        """Return the latest leader, even a dead one, and its term. None if unknown, or if there are several groups.
+
+        It waits for the recorder, which may not have seen an election that has just ended.
+        """
+        is_current = caught_up(self._record.parent, _CATCH_UP_S)
+        heads = read_heads(self._record.parent)
+        leader = None
+        if heads is not None and heads.known:  # headers are scanned at once, even if the decoding is behind
+            leader, term = heads.leader, heads.term
+        elif is_current:
+            with contextlib.suppress(InputError):
+                _, leader, term, _ = self._read_database(heads)
+        return (leader, term) if leader is not None and leader in self._names else None
+
+    def _read_database(self, heads: Heads | None) -> tuple[set[str], str | None, int, bool]:
+        """Return the nodes, the leader, its term, and whether it sent a message recently."""
         groups: dict[str, dict[str, Any]] = {}
         nodes: set[str] = set()
         leader = None
+        term = 0
         is_active = False
         with contextlib.suppress(InputError, sqlite3.Error), open_messages(self._record) as database:
             groups = cluster_now(database)
@@ -236,4 +253,4 @@ class LeaderView:
 
         if len(groups) > 1:
             raise InputError(f"there are {len(groups)} Raft groups, each with its own leader: name the nodes")
-        return nodes, leader, is_active
+        return nodes, leader, term, is_active

@@ -161,6 +161,17 @@ def test_what_was_known_before_nothing_was_watched_makes_no_leader_change() -> N
     assert armed.fired_ns == 902 * MS
 
 
+@pytest.mark.parametrize(
+    ("sender", "term", "fires"), [("n2", 4, True), ("n1", 3, False), ("n1", 4, False), ("n3", 2, False)]
+)
+def test_the_first_message_can_show_a_change_from_the_assumed_leader(sender: str, term: int, fires: bool) -> None:
+    watch = TriggerWatch()
+    armed = watch.arm(parse_trigger("leader changes", NAMES), 0)
+    watch.assume_leader("n1", 3)
+    watch.feed(Link(sender, "n4"), seen("MsgHeartbeat", term), 1 * MS)
+    assert armed.fired == fires
+
+
 def test_the_table_in_the_docs_has_every_trigger_and_no_other() -> None:
     text = (Path(__file__).parents[3] / "docs" / "rules.md").read_text().split("## Triggers\n")[1].split("\n## ")[0]
     table = re.findall(r"^\| `([^`]+)` \| (.+) \|$", text, re.MULTILINE)
