@@ -323,7 +323,7 @@ class ActionContext:
 
     ``rng`` is the link's own random stream, ``rule`` the rule's name. ``nodes`` kills and pauses nodes.
     ``mechanisms`` collects those of the actions that a user's function returns. These may name ``hosts``, or any if
-    that is empty. ``warn`` is ``Guard.warn``.
+    that is empty. ``warn`` is ``Guard.warn``, and ``drawn`` is ``RuleGate.drawn``.
     """
 
     link: Link
@@ -334,3 +334,4 @@ class ActionContext:
     mechanisms: set[Mechanism | None] = field(default_factory=set)
     hosts: tuple[str, ...] = ()
     warn: Callable[[str], None] = lambda _sentence: None
+    drawn: list[float] = field(default_factory=list)
