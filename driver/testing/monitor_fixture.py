@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -80,7 +81,8 @@ class TestMonitor(MonitorClient):
         try:
             yield name
         finally:
-            self.remove(name)
+            with contextlib.suppress(InputError):  # the block has healed, replaced or removed the rule
+                self.remove(name)
 
     def kill(self, node: str, name: str = "") -> None:
         """Raise InputError, because a test kills its nodes with ``cluster.kill``."""

@@ -65,6 +65,37 @@ def test_that_fails(cluster):
 def test_that_is_not_reached(cluster):
     pass
 """
+LEFT_BEHIND = """
+import pytest
+
+pytestmark = pytest.mark.cluster(shared=True)
+folders = []
+
+def test_that_passes_and_leaves_a_rule(cluster, monitor):
+    monitor.add("kept: n1->n2 delay 1ms")
+    folders.append(cluster.folder)
+
+def test_that_fails_without_a_fault(cluster, monitor):
+    with cluster.pause("follower"), monitor.rule("n1->n3 delay 1ms"):
+        monitor.heal()
+        monitor.add("kept: n1->n2 delay 1ms")
+        raise KeyError("planted")
+
+def test_that_fails_with_a_dead_node(cluster, monitor):
+    if cluster.folder in folders:
+        cluster.kill("n1")
+        raise KeyError("planted")
+
+@pytest.mark.xfail(strict=True, raises=KeyError)
+def test_that_is_expected_to_fail_with_a_rule(cluster, monitor):
+    assert len(cluster.inner.alive()) == 3
+    monitor.add("n2<->n3 drop")
+    raise KeyError("planted")
+
+def test_that_is_innocent(cluster, monitor):
+    assert not monitor.rules()
+    cluster.client("n2").write("x", 1)
+"""
 
 
 def run_pytest(folder: Path, text: str, *options: str) -> subprocess.CompletedProcess[str]:
@@ -73,6 +104,13 @@ def run_pytest(folder: Path, text: str, *options: str) -> subprocess.CompletedPr
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-pno:hypothesispytest"]
     command += ["--server", server, *options]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=900, check=False)
+
+
+def test_a_failed_test_leaves_no_fault_on_a_shared_cluster(tmp_path: Path):
+    output = run_pytest(tmp_path, LEFT_BEHIND, "--tb=line").stdout
+    assert "2 failed, 2 passed, 1 xfailed" in output
+    assert "unknown rule" not in output
+    assert "test_that_is_innocent" not in output
 
 
 def test_a_project_of_its_own_uses_the_fixtures_and_nothing_is_left(tmp_path: Path):
