@@ -37,7 +37,7 @@ COMMAND_LINES = {
     "change-check": f"--from etcd --to etcd --faults none --runs 1 --most-runs 1 {{}} -- {_SHORT_RUN}",
     "check": "store/history.jsonl {}",
     "compare": f"--systems memory {{}} -- --fault none {_SHORT_RUN}",
-    "compare --markdown": "--scenarios all --systems memory --repeat 0 {}",
+    "compare --markdown": "--scenarios all --systems etcd@3.5.30 --repeat 0 {}",
     "convert": "store/history.jsonl {}",
     "decode": "store/packets.pcapng {}",
     "monitor": "--queue 7 --node n1=127.0.0.1 --node n2=127.0.0.2 {}",
