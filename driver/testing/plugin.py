@@ -24,7 +24,7 @@ import pytest
 import raftmon.setup.old_names  # noqa: F401 (test files may import by them)
 from raftmon.driver.testing import options
 from raftmon.driver.testing.deadlines import PYTEST_TIMEOUT_S, find_timeout_s
-from raftmon.driver.testing.outcomes import HasKnownBug, NeverEntered, RuleBroken
+from raftmon.driver.testing.outcomes import BadVerdict, HasKnownBug, NeverEntered, RuleBroken
 from raftmon.driver.testing.relay import RELAY, RelayKind
 from raftmon.driver.testing.reports import annotate
 from raftmon.driver.testing.sandboxed import NO_SERVER, SandboxRunner, publish, run_here
@@ -120,8 +120,16 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
     except BaseException as error:
         if unentered := UNENTERED.describe_forgotten():  # the likely cause
             error.add_note(unentered)
+        _quote_power_cuts(item, error)
         raise
     return result
+
+
+def _quote_power_cuts(item: pytest.Item, error: BaseException) -> None:
+    """Add what the disks lost to a broken rule. An author who sees an fsync in the code would suspect raftmon."""
+    raft = getattr(item, "funcargs", {}).get("_steering")
+    if raft is not None and isinstance(error, RuleBroken | BadVerdict):
+        error.args = ("\n".join([str(error), *raft.describe_power_cuts()]),)
 
 
 def _conclude(item: pytest.Item) -> None:

@@ -199,6 +199,17 @@ class NodeKilled(NodeHalted):
     """The driver has ended a node with SIGKILL."""
 
 
+@_event("node lost power")
+class NodeLostPower(NodeEvent):
+    """A directed test has removed the unsynced data of a node that it had killed. ``lost`` describes that data."""
+
+    lost: str
+
+    def describe(self) -> str:
+        """Return a few words for a timeline, such as ``power cut: n1 lost 80 B of wal``."""
+        return f"power cut: {self.node} lost {self.lost}"
+
+
 @_event("node stopped")
 class NodeStopped(NodeHalted):
     """The driver has ended a node with SIGTERM, or in order to start it with another server or other data.

@@ -19,6 +19,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from raftmon.adapters.capabilities import WriteAheadLog
+from raftmon.driver.quantities import counted
 from raftmon.driver.run.cluster.first_act import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, select
 from raftmon.driver.run.faults.nodes import KillFault, NodeFault, Restart
@@ -36,6 +37,7 @@ _CHUNK = 1 << 20
 _MOST_BYTES = 1 << 30
 _MOST_KEPT_BYTES = 256 << 20
 _FILES_NAMED = 3
+NOTHING_LOST = "nothing: all it had written was synced"
 _NUMBERS = itertools.count(1)
 
 
@@ -370,8 +372,8 @@ class PowerCut(_OnDisks, KillFault):
             self._affected.append(node)
             target.kill(node)
 
-        losses = {node: _describe_loss(target.disk(node).cut(self._surviving_share)) for node in nodes}
-        clauses = [f"{node} lost {loss or 'nothing: all it had written was synced'}" for node, loss in losses.items()]
+        losses = {node: describe_loss(target.disk(node).cut(self._surviving_share)) for node in nodes}
+        clauses = [f"{node} lost {loss or NOTHING_LOST}" for node, loss in losses.items()]
         effect = self._describe_effect(nodes, "power cut of ", f": {'; '.join(clauses)}")
         return replace(effect, lost_data=tuple((node, loss) for node, loss in losses.items() if loss))
 
@@ -380,7 +382,7 @@ class BriefPowerCut(Restart, PowerCut):
     """Kills nodes, removes their unsynced data, and restarts them immediately."""
 
 
-def _describe_loss(receipt: dict[str, Any]) -> str:
+def describe_loss(receipt: dict[str, Any]) -> str:
     """Describe the data that a disk reports as lost in a power cut. Empty if it lost nothing."""
     files = [file for file in receipt["files"] if file["lost_bytes"]]
     largest = sorted(files, key=lambda file: -file["lost_bytes"])[:_FILES_NAMED]
@@ -391,7 +393,10 @@ def _describe_loss(receipt: dict[str, Any]) -> str:
     if len(files) > len(largest):
         losses.append(f"{len(files) - len(largest)} more files")
     if receipt["entries"]:
-        losses.append(f"{len(receipt['entries'])} changes of directory entries")
+        changes = list(dict.fromkeys(receipt["entries"]))  # a server replaces one file many times
+        latest = ", ".join(changes[-_FILES_NAMED:])
+        count = counted(len(receipt["entries"]), "change")
+        losses.append(f"{count} of directory entries, for lack of a directory sync ({latest})")
     return " and ".join(losses)
 
 

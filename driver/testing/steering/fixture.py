@@ -13,6 +13,7 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Inspect, Joinable, Leader, LocalRead
 from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks, why_not_survived
 from raftmon.driver.run import final_reads
+from raftmon.driver.run.faults.disks import NOTHING_LOST, describe_loss
 from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.testing.blocks import block
 from raftmon.driver.testing.client_host import stays_on_router
@@ -43,6 +44,7 @@ from raftmon.monitor.raft.codecs.by_names.nesting import IDS_PER_TERM
 from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.util.events import NodeLostPower
 from raftmon.setup.util.numeric_order import sort_numerically
 
 T = TypeVar("T")
@@ -79,6 +81,7 @@ class TestRaft(SteeredNetwork):
         self._paused: set[str] = set()
         self._gone: set[str] = set()
         self._listeners_at_crash: dict[str, int] = {}
+        self._power_cuts: list[NodeLostPower] = []
 
     @property
     def leader(self) -> str:
@@ -601,9 +604,22 @@ class TestRaft(SteeredNetwork):
         # The host stays, so its peers see their connections close, and dial again at once.
         FaultInjector(inner).inject("kill", node, host=False)
         if self.cuts_power:
-            inner.disk(node).cut(CutShare(0.0, 0.0))
+            self.cut_disk(node, CutShare(0.0, 0.0))
         inner.start(node)
         return "power cut" if self.cuts_power else "crash"
+
+    def cut_disk(self, node: str, surviving: CutShare) -> int:
+        """Remove the unsynced data of a killed node, and record the loss. Return the number of lost bytes."""
+        inner = self.cluster.inner
+        receipt = inner.disk(node).cut(surviving)
+        power_cut = NodeLostPower(node=node, lost=describe_loss(receipt) or NOTHING_LOST)
+        inner.log.record(power_cut)
+        self._power_cuts.append(power_cut)
+        return sum(file["lost_bytes"] for file in receipt["files"])
+
+    def describe_power_cuts(self) -> list[str]:
+        """Return lines that say what the disks have lost in this test. Equal losses have one line."""
+        return list(dict.fromkeys(power_cut.describe() for power_cut in self._power_cuts))
 
     @takes_nodes("raft", "node")
     def wait_started(self, node: str) -> None:

@@ -227,10 +227,10 @@ def _tear_append(raft: TestRaft, follower: str) -> tuple[Message, int]:
         raft.until(count_writes, f"{follower} to write an entry")
         _kill(raft, follower)
 
-    losses = inner.disk(follower).cut(_TORN_PAGES)
+    lost_bytes = raft.cut_disk(follower, _TORN_PAGES)
     inner.start(follower)
     append = raft.expect(f"target {follower} MsgApp size > {len(_TORN_VALUE)}", after=began_ns)
-    return append, sum(file["lost_bytes"] for file in losses["files"])
+    return append, lost_bytes
 
 
 def _lacks_repair(adapter: object) -> str | None:

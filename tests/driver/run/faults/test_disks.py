@@ -26,7 +26,8 @@ def test_a_power_cut_kills_all_its_nodes_before_any_disk_is_cut(target):
     fault = _fault("power-cut", node="all", keep="25%", torn="0.5")
     effect = fault.start(target, Random(1))
     assert target.log == ["kill n1", "kill n2", "kill n3", *(f"cut {n} keep 0.25 torn 0.5" for n in NODES)]
-    assert "n1 lost 1,234 B of wal and 1 changes of directory entries" in effect.sentence
+    assert "n1 lost 1,234 B of wal and 1 change of directory entries" in effect.sentence
+    assert "for lack of a directory sync (snap created)" in effect.sentence
     assert "n2 lost nothing: all it had written was synced" in effect.sentence
     assert [node for node, _ in effect.lost_data] == ["n1"]
     fault.stop(target)
