@@ -153,6 +153,7 @@ class Rivals:
         self._voter = voter
         self._holds: dict[str, str] = {}
         self._pauses: dict[str, str] = {}
+        self._refusals: dict[str, str] = {}
         self._restarted: set[str] = set()
 
         stand_in_one_term(raft)
@@ -199,7 +200,7 @@ class Rivals:
         for candidate in candidates:
             raft.get_ahead(candidate, self._voter, terms=2 * _TERMS_AHEAD)
 
-        raft.refuse_connections(*candidates)
+        self._refusals = dict(zip(candidates, raft.refuse_connections(*candidates), strict=True))
         self.term = raft.newest_term() + _TERMS_AHEAD
         self._pause_before_term(candidates)
 
@@ -217,6 +218,7 @@ class Rivals:
         request = self._request(candidate)
         if not self._holds:
             raft.only(request, pre_votes(candidate, self._voter), *also)
+            self._accept_connections(candidate)
             raft.cluster.resume(candidate)
             if candidate in self._restarted and raft.expect(f"source {candidate} MsgVote").term < self.term:
                 self._give_head_start(candidate)
@@ -225,6 +227,11 @@ class Rivals:
         if also:
             raft.only(*also)
         return release_request(raft, self._holds[candidate], request)
+
+    def _accept_connections(self, candidate: str) -> None:
+        """Let the voter dial a candidate. With one-way messages, its response needs a connection of its own."""
+        if refusal := self._refusals.pop(candidate, None):
+            self._raft.monitor.remove(refusal)
 
     def _give_head_start(self, candidate: str) -> None:
         """Let a candidate's timer expire and restart the voter, so that it is asked before its own timer expires."""
@@ -243,6 +250,8 @@ class Rivals:
         if not self._holds and not raft.has_pre_vote:
             # It may not have stored the term in which it was paused, and then stands in that term again.
             raft.monitor.remove(self._pauses[candidate])
+            # A restarted voter may dial at once. After a refusal it would back off, and could not respond in time.
+            self._accept_connections(candidate)
             self._restarted.add(candidate)
             raft.crash(candidate)
             raft.wait_started(candidate)
