@@ -57,6 +57,7 @@ def test_a_faulty_twin_breaks_its_rule(name: str, tmp_path: Path) -> None:
             break
 
     assert lines[test].startswith("broken"), trial.output
+    assert FAULTY[name].quote in " ".join(trial.output.split())
 
 
 def test_a_majority_that_answers_no_read_fails(tmp_path: Path) -> None:

@@ -17,12 +17,17 @@ _EXAMPLE = Path(__file__).parents[2] / "examples" / "my-raft"
 
 @dataclass(frozen=True)
 class ServerVariant:
-    """Edits of the example's server and of its TOML file, and the directed tests that meet what they change."""
+    """Edits of the example's server and of its TOML file, and the directed tests that meet what they change.
+
+    ``quote`` is a text that the row of the broken rule must have. ``proto`` is the content of ``raft.proto``.
+    """
 
     description: str
     tests: Sequence[str]
     server_edits: Sequence[Edit] = ()
     file_edits: Sequence[Edit] = ()
+    quote: str = ""
+    proto: str = ""
 
 
 _CORRECTION = Edit(
@@ -197,6 +202,69 @@ _READS_AT_ONCE = Edit(
 )
 
 
+_ENVELOPE_PROTO = """syntax = "proto3";
+message Envelope { string type = 1; string sender = 2; uint64 term = 3; bytes payload = 4; }
+message Receipt {}
+service Raft { rpc Send(Envelope) returns (Receipt); }
+"""
+_SEND_AND_RECEIVE = """import concurrent.futures, itertools, queue, grpc
+
+TYPES, SERVICES = grpc.protos_and_services("raft.proto")
+CALL_IDS = itertools.count(random.getrandbits(40))
+REPLIES = {}
+STUBS = {}
+
+
+def connect(peer):
+    options = [("grpc.initial_reconnect_backoff_ms", 100), ("grpc.max_reconnect_backoff_ms", 100)]
+    if peer not in STUBS:
+        STUBS[peer] = SERVICES.RaftStub(grpc.insecure_channel(peer.replace(":8000", ":7000"), options))
+    return STUBS[peer]
+
+
+def send(peer, kind, content):
+    envelope = TYPES.Envelope(type=kind, sender=sys.argv[1], term=content["term"], payload=json.dumps(content).encode())
+    with contextlib.suppress(grpc.RpcError):
+        connect(peer).Send(envelope, timeout=CALL_S, wait_for_ready=True)
+
+
+def call(peer, path, request):
+    call_id = next(CALL_IDS)
+    REPLIES[call_id] = queue.Queue()
+    send(peer, "RequestVote" if "vote" in path else "AppendEntries", {**request, "requestId": call_id})
+    with contextlib.suppress(queue.Empty):
+        return REPLIES[call_id].get(timeout=CALL_S)
+
+
+class Inbox(SERVICES.RaftServicer):
+    def __init__(self, raft):
+        self.raft = raft
+
+    def Send(self, envelope, context):
+        content = json.loads(envelope.payload)
+        if "inReplyTo" in content:
+            REPLIES.get(content["inReplyTo"], queue.Queue()).put(content)
+            return TYPES.Receipt()
+        handle = self.raft.request_vote if envelope.type == "RequestVote" else self.raft.append_entries
+        with self.raft.changed:
+            reply = handle(content)
+        spawn(send, envelope.sender, f"{envelope.type}Reply", {**reply, "inReplyTo": content["requestId"]})
+        return TYPES.Receipt()
+
+
+"""
+_SENDS_ENVELOPES = (
+    Edit("def spawn(", f"{_SEND_AND_RECEIVE}@"),
+    Edit(
+        "    server.serve_forever()",
+        "    inbox = grpc.server(concurrent.futures.ThreadPoolExecutor(8))\n"
+        "    SERVICES.add_RaftServicer_to_server(Inbox(server.raft), inbox)\n"
+        '    inbox.add_insecure_port(f"{host}:7000")\n'
+        "    inbox.start()\n@",
+    ),
+)
+
+
 def _reset_timer_as(role: str, method: str) -> Edit:
     return Edit(f"def {method}(self, request):", f'@\n        if self.role == "{role}": self.reset_timer()')
 
@@ -262,7 +330,7 @@ LEGAL = {
     ),
     "asks_before_storing_term": ServerVariant(
         "a candidate asks for votes while it stores its term and its vote (etcd-io/raft with AsyncStorageWrites)",
-        ("own_term_is_durable", "learned_term_is_durable", "vote_is_durable"),
+        ("own_term_is_durable", "learned_term_is_durable", "term_of_append_is_durable", "vote_is_durable"),
         [_OWN_TERM_NOT_STORED, _OWN_VOTE_NOT_STORED, _STORES_AFTER_ASKING],
     ),
     "asks_before_storing_vote": ServerVariant(
@@ -306,14 +374,21 @@ LEGAL = {
     ),
     "ranks_terms": ServerVariant(
         "a term includes its candidate's id, and a voter adopts it only with its vote (Openraft)",
-        ("one_vote", "old_candidate_refused", "no_vote_for_shorter_log"),
+        ("one_vote", "old_candidate_refused", "no_vote_for_shorter_log", "term_of_append_is_durable"),
         _RANKS_TERMS,
     ),
     "bisects_log": ServerVariant(
         "a new leader looks for a follower's last matching entry from the middle of its log (Openraft)",
-        ("gap_refused", "previous_term_checked"),
+        ("gap_refused", "previous_term_checked", "term_of_append_is_durable"),
         _BISECTS_LOG,
         [Edit(_TIMEOUTS, "@traits.append_entries = 60\ntraits.bisects_log = true\n")],
+    ),
+    "sends_envelopes": ServerVariant(
+        "each request and response is a gRPC call of its own, whose envelope repeats the term of its JSON",
+        ("vote_is_durable", "term_of_append_is_durable"),
+        _SENDS_ENVELOPES,
+        [Edit("python3", sys.executable), Edit(_TIMEOUTS, '@proto = "raft.proto"\n')],
+        proto=_ENVELOPE_PROTO,
     ),
     "narrow_timeouts": ServerVariant(
         "election timeouts are random within a twentieth of the range that the file declares",
@@ -479,6 +554,39 @@ FAULTY = {
         ("own_term_is_durable",),
         [_OWN_TERM_NOT_STORED, _OWN_VOTE_NOT_STORED, Edit("        self.persist(self.last_index)\n", "")],
     ),
+    "never_stores_term_of_append": ServerVariant(
+        "a node stores a term that it learns from an append only with its next entry",
+        ("term_of_append_is_durable",),
+        [
+            Edit("def observe_term(self, term):", "def observe_term(self, term, stores=True):"),
+            Edit("self.persist()", "if stores: @", after="def observe_term"),
+            Edit('self.observe_term(request["term"]', "@, stores=False", after="def append_entries"),
+        ],
+    ),
+    "never_syncs_rename": ServerVariant(
+        "a node stores its term and vote by a synced file and a rename, and does not sync the folder",
+        ("learned_term_is_durable",),
+        [
+            Edit(
+                "index = changed_index or len(self.log)",
+                'with open("state.tmp", "w") as state:\n'
+                "            state.write(json.dumps([self.term, self.voted_for]))\n"
+                "            state.flush()\n"
+                "            os.fsync(state.fileno())\n"
+                '        os.rename("state.tmp", "state")\n'
+                "        if changed_index is None:\n"
+                "            return\n"
+                "        @",
+            ),
+            Edit(
+                'folder = os.open(".", os.O_RDONLY)',
+                'if os.path.exists("state"):\n'
+                '            self.term, self.voted_for = json.loads(Path("state").read_text())\n'
+                "        @",
+            ),
+        ],
+        quote="state.tmp renamed to state",
+    ),
     "reports_unstored_match": ServerVariant(
         "a follower's matchIndex includes entries that it stores in the background",
         _OF_ACKS[:1],
@@ -526,6 +634,8 @@ def build_variant(variant: ServerVariant, folder: Path) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     for name, edits in (("server.py", [_CORRECTION, *variant.server_edits]), ("my-raft.toml", variant.file_edits)):
         (folder / name).write_text(apply_edits((_EXAMPLE / name).read_text(), edits, name))
+    if variant.proto:
+        (folder / "raft.proto").write_text(variant.proto)
     return folder / "my-raft.toml"
 
 

@@ -24,6 +24,9 @@ func unless(skip bool, step func() error) error {
 // seededBeforeWrite may send a follower's responses before its state is written.
 func (r *raftNode) seededBeforeWrite(ready *raft.Ready, isLeader bool) {
 	wal.SeededIsLeader.Store(isLeader)
+	wal.SeededRespondsToLeader.Store(slices.ContainsFunc(ready.Messages, func(m raftpb.Message) bool {
+		return m.Type == raftpb.MsgAppResp || m.Type == raftpb.MsgHeartbeatResp
+	}))
 	if isLeader {
 		return
 	}

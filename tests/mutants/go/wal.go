@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// SeededIsLeader is set by the server before each write.
-var SeededIsLeader atomic.Bool
+// The server sets these before each write.
+var SeededIsLeader, SeededRespondsToLeader atomic.Bool
 
 // seededSkipsSync returns whether a write that must be synced is not.
 func seededSkipsSync(previous, state raftpb.HardState, entries int) bool {
@@ -17,5 +17,6 @@ func seededSkipsSync(previous, state raftpb.HardState, entries int) bool {
 	}
 	return bug("vote_not_synced") ||
 		state.Vote == 0 && bug("term_alone_not_synced") ||
+		state.Term > previous.Term && SeededRespondsToLeader.Load() && bug("term_of_append_not_synced") ||
 		state.Term == previous.Term && bug("vote_alone_not_synced")
 }

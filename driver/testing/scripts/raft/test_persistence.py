@@ -10,18 +10,20 @@ import pytest
 
 from raftmon.adapters.hooks import CRASH, why_not_survived
 from raftmon.driver.testing.outcomes import not_applicable
-from raftmon.driver.testing.scripts.raft.ballots import Rivals, check_refused
+from raftmon.driver.testing.scripts.raft.ballots import Rivals, announcements, check_refused
 from raftmon.driver.testing.scripts.raft.situations import (
     await_repair,
     commit_in_new_term,
     explain_failure,
     leave_orphans,
     need_orphans,
+    replicate_to,
     require_late_delivery,
     require_pre_vote,
 )
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
+    FOLLOWS,
     LEADS,
     accepted,
     delivered,
@@ -41,6 +43,7 @@ def _why_not_restartable(adapter: object) -> str | None:
 pytestmark = pytest.mark.cluster(nodes=3, disks=not disk.why_not(), unless=_why_not_restartable, thorough=True)
 
 _SLOW_WRITE_MS = 60
+_ENOUGH_RESPONSES = 3  # the first ones may belong to earlier requests
 _RELEASE_S = 0.5  # from the decision to release a message to its arrival, on a busy machine
 
 
@@ -100,14 +103,46 @@ def test_learned_term_is_durable(raft: TestRaft) -> None:
     _check_term(raft, voter, message)
 
 
+def test_term_of_append_is_durable(raft: TestRaft) -> None:
+    """A node stores the term of a new leader before it responds to that leader, even if it appends nothing (3.8)."""
+    voter, leader, follower = raft.nodes
+    replicate_to(raft, leader)  # so that the follower refuses the appends of the next term
+    raft.stand(*raft.nodes)
+    raft.get_ahead(leader, follower, terms=3)
+    term = raft.elect(leader, voter)
+
+    responses = f"{FOLLOWS} term >= {term}"
+    _stop_at(raft, follower, responses)
+    appends = f"{leader}->{follower} {LEADS}"
+    began_ns = raft.now()
+    raft.only(raft.heartbeats(leader, voter), announcements(raft, leader, follower))
+    if not raft.sent(appends, delivered, within_s=raft.quiet_s):  # this leader begins with older entries
+        raft.only(raft.heartbeats(leader, voter), appends)
+    arrived = raft.expect(appends, delivered, after=began_ns)
+
+    def has_responded() -> bool:
+        terms = [response.term for response in raft.messages(f"source {follower} {FOLLOWS}", after=arrived)]
+        return len(terms) >= _ENOUGH_RESPONSES or max(terms, default=0) >= term
+
+    raft.until(has_responded, f"{follower} to respond to its leader")
+    response = raft.sent(f"source {follower} {responses}", after=began_ns)
+    if response is None:  # nats-server refuses with the term of its last entry
+        not_applicable("a node that refuses an append does not respond with its current term")
+    has_stood = raft.sent(f"source {follower} MsgVote term >= {term}", after=0)
+    raft.need(not has_stood, f"{follower} reached term {term} as a candidate")
+    _check_term(raft, follower, response)
+
+
 def _check_term(raft: TestRaft, node: str, message: Message) -> None:
     fault = _crash(raft, node)
     request = _first_request(raft, node, fault)
 
     term = raft.term_before(request)
-    if term < message.term and message.kind == "MsgVote":
+    # The request does not show the candidate's id that a ranked term included.
+    has_forgotten = term < raft.advance_term(message.term, 0)
+    if has_forgotten and message.kind == "MsgVote":
         not_applicable("a node does not respond to a candidate that it refuses, and may ask for votes before it stores")
-    if term < message.term:
+    if has_forgotten:
         raft.broken(f"{node} was in term {message.term}, and is in term {term} after a {fault}", message, request)
     raft.kept(f"{node} remembered term {message.term} after a {fault}", message, request)
 
