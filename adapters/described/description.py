@@ -13,7 +13,7 @@ from raftmon.adapters.described import templates
 from raftmon.adapters.hooks import SURVIVES
 from raftmon.adapters.raft_traits import READS, RaftTraits
 from raftmon.setup.errors import InputError, suggestion
-from raftmon.setup.plugins.raft_wire import NAME, raft_by_names
+from raftmon.setup.plugins.raft_wire import INFER, NAME, raft_by_names
 from raftmon.setup.plugins.registry import is_file
 from raftmon.setup.util.notices import notify_once
 from raftmon.setup.util.pasted_text import SPACE, describe_character
@@ -51,6 +51,7 @@ KEYS: dict[str, tuple[type | tuple[type, ...], str]] = {
     "messages": (dict, '{Replicate = "AppendEntries"}'),
     "outcomes": (dict, '{Stored = "success"}'),
     "first_index": (int, "1"),
+    "group": (str, '"port"'),
 }
 """The type of each key, and an example."""
 
@@ -124,6 +125,7 @@ class Description:
         self.descriptor = self._read_descriptor()
         self.codec = self._find_codec()
         corrections: dict[str, Any] = {key: self.values.get(key) for key in _CORRECTIONS}
+        corrections["group"] = self.values.get("group", INFER)
         self.speaks = raft_by_names(descriptor=self.descriptor, codec=self.codec, **corrections)
 
     @contextlib.contextmanager
@@ -171,7 +173,7 @@ class Description:
         """Raise InputError if a key's value, which has the right type, is invalid."""
         if key in _PLACEHOLDERS:
             templates.check_placeholders(value if isinstance(value, str) else " ".join(value), *_PLACEHOLDERS[key])
-        elif key in _CORRECTIONS:
+        elif key in (*_CORRECTIONS, "group"):
             raft_by_names(**{key: value})  # the codec checks its own options
         elif key == "reads":
             _check_choice(value, READS)

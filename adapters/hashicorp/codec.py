@@ -23,6 +23,7 @@ from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed, pair
 from raftmon.monitor.raft.codecs.framings import MsgpackEnd, ResumableUnit, UnitProgress, load, made_message
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import CONDITIONAL, Entry, LoggedOperation
+from raftmon.setup.plugins.raft_wire import INFER
 from raftmon.setup.util.json_lines import json_objects
 
 APPEND, VOTE, SNAPSHOT, TIMEOUT_NOW, PRE_VOTE = range(5)
@@ -416,6 +417,7 @@ CODEC = Codec(
     },
     ordered=frozenset({"peer"}),
     stale_senders=True,
+    group=INFER,
     deviations=("votes are refused while a leader is known, unless leadership is transferred",),
     without_pre_vote="no pre-vote before 1.7",
     variant=Variant(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
@@ -13,11 +13,12 @@ from raftmon.adapters.file_check import KEY_PREFIX, FileReport, format_rows
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.monitor.raft.database.contents import list_systems
-from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.query import cluster_now, read_meta
 from raftmon.monitor.raft.database.reading import open_messages
-from raftmon.monitor.raft.inferences import MessageType, list_corrections, list_message_types
+from raftmon.monitor.raft.inferences import GROUPS, MessageType, list_corrections, list_message_types
 from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host
+from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.waiting import attempt, until
 
 _WRITE_S = 1.0
@@ -61,13 +62,14 @@ def provoke_messages(cluster: Cluster) -> None:
 class Listing:
     """How a server was understood: the ``report`` on its responses, and the metadata of its recording.
 
-    ``kinds`` are those of the recorded messages, and ``codecs`` have read them.
+    ``kinds`` are those of the recorded messages, and ``codecs`` have read them. ``groups`` are the named Raft groups.
     """
 
     report: FileReport
     meta: Mapping[str, Any]
     kinds: list[str]
     codecs: list[str]
+    groups: Sequence[str] = ()
 
     def format_lines(self) -> Iterator[str]:
         """Yield the lines that show the responses and the types of messages."""
@@ -84,6 +86,9 @@ class Listing:
             yield "  none was read"
         elif not any(each.kind for each in list_message_types(self.meta)):
             yield f"  {', '.join(self.kinds)}, by the codec {', '.join(self.codecs)}"
+        if clues := self.meta.get("inferred", {}).get(GROUPS):
+            yield f"Raft groups, told apart {' and '.join(clues)}:"
+            yield f"  {', '.join(self.groups)}"
 
     def list_warnings(self) -> list[str]:
         """Return a sentence for each response or message that was not understood."""
@@ -99,6 +104,7 @@ class Listing:
         return {
             "responses": [row._asdict() for row in self.report.rows],
             "codecs": self.codecs,
+            **({"groups": self.groups} if len(self.groups) > 1 else {}),
             "message_types": [asdict(each) for each in list_message_types(self.meta)],
             "warnings": self.list_warnings(),
             "corrections": list_corrections(self.meta),
@@ -109,7 +115,8 @@ def read_listing(cluster: Cluster) -> Listing:
     """Return the listing of a cluster that has stopped."""
     with open_messages(cluster.folder.path) as record:
         kinds = [kind for (kind,) in record.execute("SELECT DISTINCT kind FROM messages ORDER BY kind")]
-        return Listing(cluster.file_watch.report, read_meta(record), kinds, list_systems(record))
+        groups = sort_numerically(cluster_now(record))
+        return Listing(cluster.file_watch.report, read_meta(record), kinds, list_systems(record), groups)
 
 
 def describe_types(meta: Mapping[str, Any]) -> Iterator[str]:

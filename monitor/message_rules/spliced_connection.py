@@ -60,6 +60,7 @@ class UnitReader(Decoder):
         self.read: list[RaftMessage] = []
 
     def message(self, message: RaftMessage) -> None:
+        self.name_group(message)
         self.read.append(message)
 
     def decode(self, tap: Consumer, unit: bytes) -> list[RaftMessage]:

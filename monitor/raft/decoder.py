@@ -18,8 +18,10 @@ from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, MIN_SNIFFED, Codec, Pa
 from raftmon.monitor.raft.codecs.own_entries import OwnEntries
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.directory import Directory
+from raftmon.monitor.raft.group_finder import CLUES, GroupFinder
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.monitor.raft.treatment import parse_treatment
+from raftmon.setup.plugins.raft_wire import ONE_GROUP, PORT
 from raftmon.setup.plugins.user_code import short_place
 from raftmon.setup.speedups.loader import twin
 
@@ -132,6 +134,9 @@ class Decoder:
         self._codec_by_name = {codec.name: codec for codec in codecs}
         self._taps: dict[str, PairTaps] = {}  # codec's name -> factory of a connection's two parsers
         self._ports = None if ports is None else frozenset(ports)
+        setting = next((codec.group for codec in codecs if codec.group), ONE_GROUP)
+        self.groups = GroupFinder(setting, self.taps.inferences)
+        self._shardable = {codec.name for codec in codecs if codec.group and setting != ONE_GROUP}
         self._at_once = _load_fast_decoder(self)
 
     def packet(self, number: int, time_ns: int, data: bytes) -> Sequence[RaftMessage]:
@@ -236,7 +241,19 @@ class Decoder:
             if channel.group is None:
                 channel.group = self._group_of(channel)
             message.group = channel.group
+        if self._shardable or message.extra:
+            self.name_group(message)
         self._out.append(message)
+
+    def name_group(self, message: RaftMessage) -> None:
+        """Set the group of a message of a sharded server, unless its codec has named it."""
+        clues = {}
+        if message.extra:
+            clues = message.extra.pop(CLUES, {})
+            message.extra = message.extra or None
+        channel = message.channel
+        if channel.system in self._shardable and channel.server_port and not message.group:
+            self.groups.add(message, {PORT: str(channel.server_port), **clues})
 
     def _group_of(self, channel: Channel) -> str:
         """Return the group of a channel. Each cluster in a capture is a separate group."""
@@ -259,6 +276,7 @@ class Decoder:
     def channel(self, name: str, flow: Flow, codec: str) -> Channel:
         """Create a channel on this flow. It is listed in ``channels`` until a caller takes it from there."""
         self._joined = self._joined or not flow.from_start
+        server_port = flow.target_port if flow.opener else flow.source_port
         channel = Channel(
             self._next_channel,
             name,
@@ -270,6 +288,7 @@ class Decoder:
             opened_ns=self.now_ns,
             stale_senders=self._codec_by_name[codec].stale_senders,
             answers_last=self._codec_by_name[codec].answers_last,
+            server_port=server_port if flow.from_start else 0,
         )
         self._next_channel += 1
         if len(self.channels) >= _MAX_HELD_EVENTS:

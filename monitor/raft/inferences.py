@@ -10,6 +10,8 @@ PARTIAL_ACKS = "responses"
 """The topic that exists if a response has a lower index than its leader may have counted."""
 RANKED_TERMS = "terms"
 """The topic that exists if each term contains its candidate's id, so that no two candidates share a term."""
+GROUPS = "groups"
+"""The topic that says how the Raft groups of a sharded server are told apart."""
 
 _MAX_FACTS = 24  # of one topic
 _MAX_DOUBTS = 64

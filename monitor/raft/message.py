@@ -116,7 +116,8 @@ class Channel:
     ``answers_last`` are explained in ``Codec``. ``opened_ns`` is the time at which the protocol was recognised.
     ``source`` and ``target`` are the nodes' names, or None until they are known. ``cluster`` is the cluster's name in
     the protocol, if there is one. ``group`` is the Raft group for messages that do not state their group. It is None
-    before the first message, and empty in the first cluster of a capture.
+    before the first message, and empty in the first cluster of a capture. ``server_port`` is the port that was dialled,
+    or 0 if the connection's start was not captured.
     """
 
     stream: int
@@ -133,6 +134,7 @@ class Channel:
     cluster: str = ""
     group: str | None = None
     answers_last: bool = False
+    server_port: int = 0
 
 
 @dataclass(slots=True)

@@ -26,8 +26,10 @@ from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.database.unsent import continuous, unsent
 from raftmon.monitor.raft.decoder import Decoder
+from raftmon.monitor.raft.inferences import GROUPS
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.monitor.raft.treatment import RuleEffect, Treatment, parse_treatment
+from raftmon.monitor.raft.violations import Violation
 from raftmon.monitor.recorder.fates import FateLog
 from raftmon.monitor.recorder.followed_stream import LoggedMessage
 from raftmon.monitor.recorder.run_notes import RunNotes
@@ -64,6 +66,7 @@ _FLUSH_NS = 50_000_000
 _FREEZE_EVERY = 50
 _COLLECT_AT = 1000  # connections that were forgotten
 _MAX_CHANNELS = 10_000
+_CLEAR_LEAD = 1.3
 _STATE_EVERY_NS = 500_000_000
 _COUNTERS_EVERY_NS = 1_000_000_000
 
@@ -95,9 +98,7 @@ class MessageRecord:
         what no message shows.
         """
         self.decoder = Decoder(names, ports=ports, codecs=codecs, forgiving=True)
-        self.checks = MessageChecks(
-            self.decoder.directory.renamed, self.decoder.directory.incarnations, variants_of(codecs)
-        )
+        self._begin_checks()
         if run_notes is not None:
             self.decoder.directory.incarnations.told = run_notes.read_data_changes
             self.decoder.directory.incarnations.restarts = run_notes.read_restarts
@@ -108,13 +109,21 @@ class MessageRecord:
         self._followed = self.fates.streams
         self._decode = self.decoder.packet
         self._store_message = self.store.add
-        self._check_fast = self.checks.steady
         self._channels: dict[int, Channel] = {}  # by stream; written again at the end, with final names
         self._renamed: dict[str, str] = {}  # the node names that the tracker and the file have so far
         self._closed_at_last_gc = 0
         self._state_due_ns = 0
         self._counters_due_ns = 0
         self._inferences_stored = 0  # their revision
+        self._groups = self.decoder.groups
+        self._groups_checked = 0  # their revision
+        self._early: dict[int, tuple[RaftMessage, Treatment | None, bool | None]] = {}  # by id, while groups may change
+        self._busiest_group = ""
+
+    def _begin_checks(self) -> None:
+        directory = self.decoder.directory
+        self.checks = MessageChecks(directory.renamed, directory.incarnations, variants_of(self.decoder.codecs))
+        self._check_fast = self.checks.steady
 
     def packet(self, number: int, time_ns: int, data: bytes, comment: str | None, delivered: bool | None) -> int:
         """Decode a packet, store and check the messages that it completes, and return their number.
@@ -130,10 +139,13 @@ class MessageRecord:
 
         store_message = self._store_message
         check_fast = self._check_fast
-        for message in messages:
-            store_message(message, delay, delivered)
-            if not check_fast(message, delay, delivered):  # the fast path takes only routine messages
-                self._check(message, delay, delivered)
+        if self._early or self._groups.may_rename:
+            self._check_stored({store_message(sent, delay, delivered): (sent, delay, delivered) for sent in messages})
+        else:
+            for message in messages:
+                store_message(message, delay, delivered)
+                if not check_fast(message, delay, delivered):  # the fast path takes only routine messages
+                    self._check(message, delay, delivered)
         if time_ns >= self._state_due_ns:
             self._store_states(time_ns)
         return len(messages)
@@ -154,14 +166,40 @@ class MessageRecord:
         return len(logged)
 
     def _check_logged(self, logged: Iterable[tuple[RaftMessage, LoggedMessage]]) -> None:
-        for message, row in logged:
-            if not self._check_fast(message, row.treatment, row.delivered):
-                self._check(message, row.treatment, row.delivered)
+        self._check_stored({row.id: (message, row.treatment, row.delivered) for message, row in logged})
+
+    def _check_stored(self, stored: dict[int, tuple[RaftMessage, Treatment | None, bool | None]]) -> None:
+        """Check messages, given by their ids. If the decoder has told groups apart, check all earlier ones again."""
+        self._early.update(stored)
+        if self._groups.revision != self._groups_checked:
+            self._groups_checked = self._groups.revision
+            stored = self._early
+            self.store.rename_groups({number: message.group for number, (message, *_) in stored.items()})
+            tampering = self.checks.conformance.tampering
+            self._begin_checks()
+            self.checks.conformance.tampering = tampering
+
+        for message, treatment, delivered in stored.values():
+            if not self._check_fast(message, treatment, delivered):
+                self._check(message, treatment, delivered)
+        if not self._groups.may_rename:
+            self._early.clear()
 
     def _store_states(self, time_ns: int) -> None:
         self._state_due_ns = time_ns + _STATE_EVERY_NS
         self._report_missing_bytes()
         self.store.add_states(time_ns, self.checks.tracker)
+        if GROUPS in self.decoder.taps.inferences.facts:
+            self._store_busiest_group()
+
+    def _store_busiest_group(self) -> None:
+        """Store the group with the most commits. Only a clear lead counts, so that equal groups do not take turns."""
+        groups = self.checks.tracker.groups
+        commits = {name: max(node.commit for node in group.nodes.values()) for name, group in groups.items()}
+        busiest = max(commits, key=commits.__getitem__, default="")
+        if self._busiest_group not in commits or commits[busiest] > _CLEAR_LEAD * commits[self._busiest_group]:
+            self._busiest_group = busiest
+            self.store.set_meta({"busiest_group": busiest})
 
     def _report_missing_bytes(self) -> None:
         """Tell the conformance rules that bytes are missing, before a rule relies on them."""
@@ -176,8 +214,11 @@ class MessageRecord:
         if changes:
             self.store.add_changes(changes)
             self._state_due_ns = 0  # store the nodes' states with this packet
+        self._store_violations(violations)
+
+    def _store_violations(self, violations: Iterable[Violation]) -> None:
         for violation in violations:
-            self.store.add_violation(violation)
+            self.store.add_violation(violation, names_group=len(self.checks.tracker.groups) > 1)
 
     def _withdraw_doubted(self) -> None:
         """Remove the violations of rules that rely on something which the codec does not understand."""
@@ -281,8 +322,7 @@ class MessageRecord:
             return  # raftmon itself forged or changed messages
 
         conformance.violations += violations
-        for violation in violations:
-            self.store.add_violation(violation)
+        self._store_violations(violations)
 
     def _counters(self) -> dict[str, Any]:
         return {**self.decoder.counters(), "entries_left_out": self.store.entries_left_out}

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any
@@ -15,6 +16,11 @@ from raftmon.setup.errors import InputError, suggestion
 
 NAME = "raft"
 IGNORE = "ignore"
+INFER = "auto"
+ONE_GROUP = "none"
+PORT = "port"
+_CLUE = rf"({PORT}( [%/] [1-9][0-9]{{0,4}})?|path [1-9][0-9]?|(field|parameter) \S+|header [^\sA-Z]+)"
+_GROUP = re.compile(rf"{INFER}|{ONE_GROUP}|{_CLUE}( and {_CLUE})*")
 
 FIELD_ROLES = (
     "term",
@@ -59,6 +65,7 @@ class WireSettings:
     codec: str = ""
     outcomes: Mapping[str, str] = field(default_factory=dict)
     commits_with_half: bool = False
+    group: str = INFER
 
     def __post_init__(self) -> None:
         if not isinstance(self.descriptor, bytes):
@@ -68,6 +75,11 @@ class WireSettings:
         _check_roles("outcomes", self.outcomes, ("success", "reject"))
         if self.first_index is not None and (type(self.first_index) is not int or self.first_index < 0):
             raise InputError(f"first_index is {self.first_index!r}: give the index of a log's first entry, such as 1")
+        if not isinstance(self.group, str) or not _GROUP.fullmatch(self.group):
+            raise InputError(
+                f'group is {self.group!r}: say where a message names its Raft group, as in "port", "port % 10", '
+                f'"path 2", "field range_id", "parameter shard" or "header x-shard", or write "{ONE_GROUP}"'
+            )
 
 
 def _check_roles(table: str, corrections: Mapping[str, str], roles: Sequence[str]) -> None:
@@ -104,6 +116,7 @@ def raft_by_names(
     codec: str = "",
     outcomes: Mapping[str, str] | None = None,
     commits_with_half: bool = False,
+    group: str = INFER,
 ) -> str:
     """Return the value of an adapter's ``speaks`` for the codec ``raft`` with these settings.
 
@@ -111,11 +124,17 @@ def raft_by_names(
     ``fields`` maps names of fields to ``FIELD_ROLES``, ``messages`` maps methods, paths or types to ``MESSAGE_ROLES``,
     and ``first_index`` is the index of a log's first entry. ``codec`` is the name or the file of the codec that reads
     the messages. By default, a known library is recognized by its first bytes. ``outcomes`` maps words or codes in
-    responses to ``success`` or ``reject``. ``commits_with_half`` is the trait of that name. Raises InputError for a
-    wrong setting.
+    responses to ``success`` or ``reject``. ``commits_with_half`` is the trait of that name. ``group`` says where
+    a message names its Raft group, such as ``port``. Raises InputError for a wrong setting.
     """
     settings = WireSettings(
-        descriptor, _join_paths(fields or {}), _join_paths(messages or {}), first_index, codec, outcomes or {}
+        descriptor,
+        _join_paths(fields or {}),
+        _join_paths(messages or {}),
+        first_index,
+        codec,
+        outcomes or {},
+        group=group,
     )
     content = {
         "descriptor": base64.b64encode(settings.descriptor).decode(),
@@ -125,6 +144,7 @@ def raft_by_names(
         "codec": settings.codec,
         "outcomes": dict(settings.outcomes),
         **({"commits_with_half": True} if commits_with_half else {}),
+        **({} if group == INFER else {"group": group}),
     }
     return f"{NAME}:{json.dumps(content)}"
 

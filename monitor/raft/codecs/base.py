@@ -1,6 +1,6 @@
 """Interface of codecs: recognise and decode the connections of a protocol, and edit its messages if possible.
 
-A codec sees no packets and no ports, does no I/O and has no clock. It gets the bytes of each direction through a
+A codec sees no packets, does no I/O and has no clock. It gets the bytes of each direction through a
 ``Consumer``, and passes messages to an ``Output``.
 """
 
@@ -14,6 +14,7 @@ from typing import Any, Literal, Protocol
 from raftmon.monitor.packets.tcp_table import ByteBudget, Consumer, Flow
 from raftmon.monitor.raft.codecs.call_editor import ChooseEditor
 from raftmon.monitor.raft.directory import Directory
+from raftmon.monitor.raft.group_finder import GroupFinder
 from raftmon.monitor.raft.inferences import Inferences
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.monitor.raft.variant import Variant
@@ -63,13 +64,15 @@ class Output(Protocol):
     """Receives what a codec decodes. The decoder of a capture implements it.
 
     ``now_ns`` is the time of the current packet. ``taps`` counts unused bytes. A codec adds the bytes that it buffers
-    to ``buffers.used``, and subtracts them when it releases them. ``directory`` maps addresses to names.
+    to ``buffers.used``, and subtracts them when it releases them. ``directory`` maps addresses to names, and ``groups``
+    names the Raft groups.
     """
 
     now_ns: int
     taps: TapCounters
     buffers: ByteBudget
     directory: Directory
+    groups: GroupFinder
     link_heartbeats: dict[str, int]
     lost_at_join: int
     unknown_field_bytes: int
@@ -179,6 +182,9 @@ class Codec:
 
     ``signature`` is a regular expression for a protocol that begins like HTTP or JSON. If the first bytes of a
     connection contain it, the codec ``raft`` leaves that connection to this built-in codec.
+
+    ``group`` is for protocols whose messages need not name their Raft group. With ``auto``, raftmon infers whether the
+    ports are those of several groups. The other values are those of the key ``group`` in a system's file.
     """
 
     name: str
@@ -213,6 +219,7 @@ class Codec:
     without_pre_vote: str = ""
     signature: bytes = b""
     kinds_begun: Callable[[bytes], Collection[str] | None] | None = None
+    group: str = ""
 
     @property
     def takes_rules(self) -> bool:

@@ -108,7 +108,12 @@ def list_busiest_groups(wire: sqlite3.Connection, limit: int) -> list[str]:
 
 
 def busiest_group(wire: sqlite3.Connection) -> str:
-    """Return the Raft group that the clients' writes go through: the one with the most appends."""
+    """Return the Raft group that the clients' writes go through: the one with the most appends.
+
+    For a sharded server, whose groups may be equally busy, the recorder names one.
+    """
+    if named := wire.execute("SELECT value FROM meta WHERE key = 'busiest_group'").fetchone():
+        return str(orjson.loads(named[0]))
     return next(iter(list_busiest_groups(wire, limit=1)), "")
 
 

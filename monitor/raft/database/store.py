@@ -320,16 +320,23 @@ class MessageStore:
                 state = node.term, node.role, node.commit, node.match
                 self._queue("states", time_ns, group.name, node.name, *state, group.leader)
 
-    def add_violation(self, violation: Violation) -> None:
-        """Queue a violated invariant."""
+    def rename_groups(self, groups: Mapping[int, str]) -> None:
+        """Queue a new group for each message, by its id, and the removal of all that was concluded from the old."""
+        self._queued += [("UPDATE messages SET grp = ? WHERE id = ?", row[::-1]) for row in groups.items()]
+        self._queued += [(f"DELETE FROM {table}", ()) for table in ("changes", "states", "violations")]
+        self.skips = True  # the ranges mix the groups
+
+    def add_violation(self, violation: Violation, *, names_group: bool = False) -> None:
+        """Queue a violated invariant. With ``names_group``, its sentence ends with its Raft group."""
+        sentence = violation.sentence + (f" (group {violation.group})" if names_group and violation.group else "")
         witnesses = orjson.dumps([witness._asdict() for witness in violation.witnesses]).decode()
         time_ns = violation.witnesses[-1].time_ns
-        self._queue("violations", None, time_ns, violation.group, violation.invariant, violation.sentence, witnesses)
+        self._queue("violations", None, time_ns, violation.group, violation.invariant, sentence, witnesses)
 
     def remove_violation(self, violation: Violation) -> None:
         """Queue the removal of a violation that was added."""
         row = (violation.witnesses[-1].time_ns, violation.invariant, violation.sentence)
-        self._queued.append(("DELETE FROM violations WHERE time_ns = ? AND invariant = ? AND sentence = ?", row))
+        self._queued.append(("DELETE FROM violations WHERE time_ns = ? AND invariant = ? AND instr(sentence, ?)", row))
 
     def set_meta(self, values: Mapping[str, Any]) -> None:
         """Queue facts about the recording. Values are stored as JSON."""

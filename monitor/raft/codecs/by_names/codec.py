@@ -61,6 +61,7 @@ def named_codec(text: str, signatures: tuple[bytes, ...] = ()) -> Codec:
             sends_connected=(transports.RESULTS,),
         ),
         settings=text,
+        group=settings.group,
         calls=lambda: partial(_choose_editor, Habits(), list_streaming_methods(settings.descriptor)),
     )
 
@@ -95,7 +96,7 @@ def _configure(base: type, **attributes: object) -> Any:
 
 def _create_taps(settings: WireSettings, output: Output) -> PairTaps:
     """Return the factory of each connection's two parsers. All transports of a capture share one ``NamedReader``."""
-    configure = partial(_configure, reader=NamedReader(settings, output.taps.inferences))
+    configure = partial(_configure, reader=NamedReader(settings, output.taps.inferences, output.groups))
     by_transport = {
         transports.GRPC: grpc_taps_of(configure(transports.NamedGrpc, descriptor=settings.descriptor))(output),
         transports.NET_RPC: taps_of(configure(transports.NamedNetRpc))(output),

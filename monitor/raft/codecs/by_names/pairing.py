@@ -18,7 +18,7 @@ class Envelope:
 
     ``label`` is its method or path. ``ends`` are its sender and its receiver. ``call`` is the same for requests and
     the responses that follow in their order. ``answers``: the side that accepted the connection sent it. ``typed``:
-    the content has all fields of its type, so none was left out for being zero.
+    the content has all fields of its type, so none was left out for being zero. ``clues`` may name its group.
     """
 
     transport: str
@@ -27,6 +27,7 @@ class Envelope:
     call: Hashable
     answers: bool
     typed: bool = False
+    clues: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -43,6 +44,7 @@ class PendingRequest:
     end: int | None = None
     answered: bool = False
     is_contested: bool = False
+    clues: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -73,6 +75,11 @@ class Candidates:
             self.requests[0].answered = True
 
 
+def _select_group(requests: Iterable[PendingRequest], group: str) -> list[PendingRequest]:
+    """Return the requests that may be of a group. An empty name, of the group or of a request's, fits any."""
+    return [request for request in requests if not group or request.group in ("", group)]
+
+
 class OpenRequests:
     """The recent requests of a cluster, filed under the keys by which responses look for them."""
 
@@ -100,11 +107,14 @@ class OpenRequests:
         requests = self._requests.get(("call", call))
         return requests[-1] if requests else None
 
-    def find(self, asked: str | None, envelope: Envelope, fields: RoleFields) -> Candidates:
-        """Return the requests that a message may answer. ``asked`` is their kind if the message's type names it."""
+    def find(self, asked: str | None, envelope: Envelope, fields: RoleFields, group: str = "") -> Candidates:
+        """Return the requests that a message may answer. ``asked`` is their kind if the message's type names it.
+
+        ``group`` is the message's Raft group, if it shows that by itself.
+        """
         if asked is not None:
             self._kinds_with_own_response.add(PRE_VOTE if "preVote" in fields.names else asked)
-        if (identified := self._find_by_id(asked, envelope, fields)) is not None:
+        if (identified := self._find_by_id(asked, envelope, fields, group)) is not None:
             return Candidates(identified, is_certain=bool(identified))
 
         # Otherwise, take the unanswered requests of the same call, or else of the same link.
@@ -112,6 +122,7 @@ class OpenRequests:
         requests: Iterable[PendingRequest] = of_call or ()
         if of_call is None and asked is not None:
             requests = self._requests.get(("link", envelope.ends[::-1], asked in VOTES), ())
+        requests = _select_group(requests, group)
         waiting = [request for request in requests if not request.answered]
 
         is_single_vote = of_call is not None and len(of_call) == 1 and of_call[0].rpc in VOTES and asked in VOTES
@@ -128,15 +139,17 @@ class OpenRequests:
             return Candidates(waiting, is_certain=True)
         return Candidates(waiting, highest_term=max((request.term for request in requests), default=None))
 
-    def _find_by_id(self, asked: str | None, envelope: Envelope, fields: RoleFields) -> list[PendingRequest] | None:
+    def _find_by_id(
+        self, asked: str | None, envelope: Envelope, fields: RoleFields, group: str
+    ) -> list[PendingRequest] | None:
         """Return the request whose id a message has, or an empty list. None if no id decides."""
         identifier = fields.values.get("inReplyTo")
         if identifier is not None:
-            return list(self._requests.get(("id", envelope.ends[::-1], str(identifier)), ()))[-1:]
+            return _select_group(self._requests.get(("id", envelope.ends[::-1], str(identifier)), ()), group)[-1:]
 
         identifier = fields.values.get("requestId")
         if identifier is not None and envelope.answers:
-            if identified := self._requests.get(("id", envelope.call, str(identifier))):
+            if identified := _select_group(self._requests.get(("id", envelope.call, str(identifier)), ()), group):
                 return [identified[-1]]
             if asked is None and "term" not in fields.names:
                 return []

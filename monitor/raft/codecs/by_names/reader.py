@@ -14,6 +14,7 @@ from raftmon.monitor.raft.codecs.by_names.names import RESPONSE, VOTES, RoleFiel
 from raftmon.monitor.raft.codecs.by_names.numbering import Numbering
 from raftmon.monitor.raft.codecs.by_names.pairing import Candidates, Envelope, OpenRequests, PendingRequest
 from raftmon.monitor.raft.codecs.by_names.reporting import Reporter
+from raftmon.monitor.raft.group_finder import MAY_BE_GROUP, OWN_FIELD, GroupFinder
 from raftmon.monitor.raft.inferences import PARTIAL_ACKS, Inferences, MessageType
 from raftmon.monitor.raft.message import APPEND_END, Entry
 from raftmon.setup.plugins.raft_wire import IGNORE, WireSettings
@@ -25,6 +26,7 @@ _MAY_BE_LOG_END = re.compile(r"(last|stored|durable|persisted|synced)+(log|entry
 _MAY_BE_NEXT_INDEX = re.compile(r"next(log|entry)?(index|idx)?")
 _REQUEST_ENDING = re.compile(r"(request|req|args)$")
 _RESPONSE_ENDING = re.compile(r"(response|resp|reply|result)$")
+_MAX_GROUP_NAME = 200
 _MAX_WORD = 40
 _OWN_ROLES = {"lastLogTerm", "prevLogTerm", "entries", "leaderCommit"}
 """The fields of requests that responses do not have."""
@@ -32,10 +34,11 @@ _OWN_ROLES = {"lastLogTerm", "prevLogTerm", "entries", "leaderCommit"}
 
 @dataclass(slots=True)
 class ParsedMessage:
-    """The kind of a message, and its fields for ``made_message``."""
+    """The kind of a message, its fields for ``made_message``, and the ``clues`` to its Raft group."""
 
     kind: str
     fields: dict[str, Any] = field(default_factory=dict)
+    clues: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -43,7 +46,7 @@ class _Message:
     """A message without its envelopes. ``common`` has the fields that every kind has.
 
     ``labels`` are all texts that may name its kind, and ``label`` is the one that does, or empty. ``wrapper`` is
-    the only key of its body if that may be its type, or empty.
+    the only key of its body if that may be its type, or empty. ``clues`` may name its Raft group.
     """
 
     envelope: Envelope
@@ -52,6 +55,7 @@ class _Message:
     labels: list[str]
     label: str
     wrapper: str
+    clues: dict[str, str]
 
     @property
     def type_name(self) -> str:
@@ -60,10 +64,21 @@ class _Message:
         return names.last_part(self.label or (self.wrapper or self.envelope.label if stated is None else str(stated)))
 
 
+def _list_clues(content: Mapping[str, Any], common: RoleFields) -> dict[str, str]:
+    """Return the fields that may name the Raft group of a message, first those whose names suggest it."""
+    suggestive = [name for name in content if MAY_BE_GROUP.search(name)]
+    scalars = [name for name in (*suggestive, *common.unknown) if type(content[name]) in (int, str) and content[name]]
+    clues = {f"field {name}": str(content[name])[:_MAX_GROUP_NAME] for name in scalars}
+    if group := common.values.get("group"):
+        clues[OWN_FIELD] = str(group)
+    return clues
+
+
 class NamedReader:
     """Reads the messages of one cluster, and reports to ``inferences`` what it inferred and what it doubts."""
 
-    def __init__(self, settings: WireSettings, inferences: Inferences) -> None:
+    def __init__(self, settings: WireSettings, inferences: Inferences, groups: GroupFinder | None = None) -> None:
+        self._groups = groups or GroupFinder(settings.group, inferences)
         self._vocabulary = Vocabulary(settings)
         self._numbering = Numbering(settings.first_index)
         self._entries = EntryReader()
@@ -97,7 +112,7 @@ class NamedReader:
             return None  # an error of the transport, not a response of Raft
         if not message.label and (kind := names.find_side_kind(message.labels)):
             self._inferences.add_type(MessageType(message.type_name, kind, dict(common.names)))
-            return ParsedMessage(kind, {"term": common.number("term"), "group": str(common.values.get("group") or "")})
+            return ParsedMessage(kind, {"term": common.number("term")}, message.clues)
 
         rpc = self._vocabulary.recognise(message.label, message.content, message.labels)
         if not message.label and (asked := self._find_namesake(message.type_name)):
@@ -112,7 +127,7 @@ class NamedReader:
 
         if rpc is not None and not is_call_result:
             return self._read_named_response(rpc.removesuffix(RESPONSE), message)
-        candidates = self._requests.find(None, envelope, common)
+        candidates = self._requests.find(None, envelope, common, self._find_own_group(message))
         if candidates.requests:
             return self._read_response(candidates.requests[0].rpc, message, candidates)
         if envelope.answers and not body:
@@ -148,7 +163,16 @@ class NamedReader:
         if stated in labels[1:] and not (envelope.label and not envelope.answers):
             labels.insert(0, str(stated))  # it counts before the names of nested objects
         wrapper = next((key for key in body if len(body) == 1 and key in labels and not names.is_envelope(key)), "")
-        return _Message(envelope, content, common, labels, self._vocabulary.choose_label(labels, stated), wrapper)
+        clues = envelope.clues | _list_clues(content, common)
+        label = self._vocabulary.choose_label(labels, stated)
+        return _Message(envelope, content, common, labels, label, wrapper, clues)
+
+    def _find_own_group(self, message: _Message) -> str:
+        """Return the group of a response, or an empty text if it may leave that to its request."""
+        may_rely_on_request = message.envelope.answers or "inReplyTo" in message.common.names
+        if may_rely_on_request and not self._groups.is_named_by(message.clues):
+            return ""
+        return self._groups.name(message.clues)
 
     def _open_result(self, envelope: Envelope, message: object) -> object:
         """Return a result without Rust's ``Ok``, and with a field for an outcome that is a word. None for ``Err``."""
@@ -201,7 +225,7 @@ class NamedReader:
         self._reporter.report_reading(rpc, message.type_name, envelope.transport, fields, None)
         self._reporter.doubt_if_missing(rpc, fields, ["term"], is_certain=envelope.typed)
 
-        request = PendingRequest(rpc, fields.number("term"), str(fields.values.get("group") or ""))
+        request = PendingRequest(rpc, fields.number("term"), self._groups.name(message.clues), clues=message.clues)
         self._request = (rpc, envelope.ends, request.term)
         if rpc in VOTES:
             reading = self._read_vote(request, fields, typed=envelope.typed)
@@ -221,7 +245,8 @@ class NamedReader:
         if rpc == names.APPEND:
             self._log_ends.learn_commit(request.group, request.term, reading.fields["commit"])
         self._requests.add(request, envelope, message.common.values.get("requestId"))
-        reading.fields.update(term=request.term, group=request.group)
+        reading.fields["term"] = request.term
+        reading.clues = message.clues
         return reading
 
     def _check_second_type(self, rpc: str, message: _Message, fields: RoleFields) -> bool:
@@ -395,7 +420,7 @@ class NamedReader:
         elif asked == names.HEARTBEAT and self._vocabulary.is_corrected(fields.names.get("matchIndex", "")):
             asked = names.APPEND  # it acknowledges entries
         fields.values.update(message.common.values)
-        candidates = self._requests.find(asked, message.envelope, fields)
+        candidates = self._requests.find(asked, message.envelope, fields, self._find_own_group(message))
 
         kinds = {request.rpc for request in candidates.requests}
         if kinds == set(VOTES):
@@ -432,7 +457,9 @@ class NamedReader:
             term = max(term, request.term)  # some servers fill in the response before they adopt the request's term
 
         reading = ParsedMessage("MsgAppResp", {"term": term, "reject": not accepts})
-        reading.fields["group"] = str(fields.values.get("group") or request.group)
+        # A request that was only guessed may be of another group, if the groups are not known yet.
+        is_paired = envelope.answers or candidates.is_certain or OWN_FIELD in request.clues
+        reading.clues = request.clues | message.clues if is_paired else message.clues
         if not accepts and is_current:
             reading.fields["extra"] = {"request_term": True}  # it may be a copy, and not the term of the sender
 

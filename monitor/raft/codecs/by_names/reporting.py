@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -12,7 +11,6 @@ from raftmon.monitor.raft.codecs.by_names.nesting import IDS_PER_TERM, RankedTer
 from raftmon.monitor.raft.inferences import RANKED_TERMS, Inferences, MessageType
 from raftmon.setup.plugins.raft_wire import IGNORE
 
-_MAY_BE_GROUP = re.compile(r"group|shard|partition|region|tablet|^ring|^range")
 _MAX_CODES = 3  # of one field, in one piece of advice
 _MAX_NAMES = 256
 
@@ -162,8 +160,6 @@ class Reporter:
 
 def _find_affected(rpc: str, name: str, value: object) -> tuple[str, ...]:
     """Return the rules that an unknown field may affect if it is set. Hints and ids affect none."""
-    if _MAY_BE_GROUP.search(name):
-        return doubts.ALL
     # A flag or a mode may turn a vote into a pre-vote, and an append into a snapshot.
     if rpc == names.VOTE and (value is True or name in ("phase", "mode", "stage") or name.endswith("type")):
         return doubts.OF_VOTES

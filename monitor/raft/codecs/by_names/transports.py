@@ -16,9 +16,10 @@ from raftmon.monitor.raft.codecs.framings import CodecTap, JsonStreamTap, Length
 from raftmon.monitor.raft.codecs.grpc_calls import GrpcCalls, GrpcMessage
 from raftmon.monitor.raft.codecs.http import HttpCalls, Request, Response, unpacked
 from raftmon.monitor.raft.codecs.net_rpc import NetRpcCall, NetRpcTap
+from raftmon.monitor.raft.group_finder import CLUES, without_port
 from raftmon.monitor.raft.inferences import MessageType
 from raftmon.monitor.raft.message import Channel
-from raftmon.setup.plugins.raft_wire import NAME
+from raftmon.setup.plugins.raft_wire import NAME, PORT
 
 GRPC = "gRPC"
 NET_RPC = "net/rpc"
@@ -29,6 +30,7 @@ RESULTS = "results"
 """The channel of the results of calls. A node creates them while it is connected, so they show its current term."""
 
 _FIRST_ERROR_STATUS = 300
+_USUAL_HEADERS = ("host", "user-agent", "content-length", "content-type", "accept-encoding", "authorization")
 _WORD = re.compile(rb'"?([\w-]{1,40})"?')
 
 
@@ -44,21 +46,21 @@ class _NamedMessages:
         """Return what the transport knows about a message. ``answers`` is whether the server's side sent it."""
         if answers and self.transport in (GRPC, NET_RPC, HTTP):
             channel.name = RESULTS
-        source = _without_port(channel.source or channel.source_address)
-        target = _without_port(channel.target or channel.target_address)
+        source = without_port(channel.source or channel.source_address)
+        target = without_port(channel.target or channel.target_address)
         has_all_fields = self.transport in (GRPC, NET_RPC)
-        return Envelope(self.transport, label, ends=(source, target), call=call, answers=answers, typed=has_all_fields)
+        clues = {PORT: str(channel.server_port)}
+        if not answers:
+            parts = filter(None, label.split("/") if "/" in label else label.split("."))
+            clues.update((f"path {place}", part) for place, part in enumerate(parts, 1))
+        return Envelope(self.transport, label, (source, target), call, answers, typed=has_all_fields, clues=clues)
 
     def _pass_on(self, envelope: Envelope, content: object, channel: Channel, *position: Any) -> None:
         """``position`` is the message's bytes, its first packet and its last packet."""
         reading = self.reader.read(envelope, content)
         if reading is not None:
+            reading.fields.setdefault("extra", {})[CLUES] = reading.clues
             self.out.message(made_message(self.out, channel, reading.kind, *position, **reading.fields))
-
-
-def _without_port(node: str) -> str:
-    """Return a name that is the same whether the node listens or dials."""
-    return node.rpartition(":")[0] or node
 
 
 class NamedGrpc(_NamedMessages, GrpcCalls):
@@ -117,14 +119,18 @@ class NamedHttp(_NamedMessages, HttpCalls):
         content = _parse_body(body)
 
         path = ""
+        clues = {}
         if isinstance(head, Request):
             self._calls += 1
             path, _, query = head.path.partition("?")
             content = content if content and isinstance(content, dict | list) else dict(parse_qsl(query))
+            clues = {f"parameter {name}": value for name, value in parse_qsl(query)}
+            clues |= {f"header {name}": value for name, value in head.headers.items() if name not in _USUAL_HEADERS}
         elif head.status >= _FIRST_ERROR_STATUS and b"term" not in body.lower():
             return  # an error page, not a refusal of Raft
 
         envelope = self._wrap(channel, path, (self.requests.stream, self._calls), answers=isinstance(head, Response))
+        envelope.clues.update(clues)
         self._pass_on(envelope, content, channel, body, first, mark)
 
 

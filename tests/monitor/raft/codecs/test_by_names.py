@@ -205,8 +205,6 @@ def check(talk, folder, **settings):
     [
         ({"voteGranted": True}, {}, Valid.YES, "no Raft invariant violated"),
         ({"term": 4, "voteGranted": True}, {}, Valid.NO, "vote_asked"),
-        ({"term": 4, "voteGranted": True, "ring": 2}, {}, Valid.UNKNOWN, "the field ring"),
-        ({"term": 4, "voteGranted": True, "ring": 2}, {"ring": "ignore"}, Valid.NO, "vote_asked"),
         ({"aye": True}, {}, Valid.UNKNOWN, 'fields.aye = "voteGranted"'),
         ({"aye": True}, {"aye": "voteGranted"}, Valid.YES, "no Raft invariant violated"),
     ],

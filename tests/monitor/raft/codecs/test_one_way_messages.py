@@ -150,7 +150,7 @@ def test_a_snapshot_and_a_read_index_of_raft_rs_are_read():
 
     readings, inferences = read_bodies([(OUT, snapshot), (BACK, ack), (OUT, read_index)], ["first_index = 1"])
 
-    assert readings[0].fields == {"snapshot_index": 9, "snapshot_term": 2, "term": 3, "group": ""}
+    assert readings[0].fields == {"snapshot_index": 9, "snapshot_term": 2, "term": 3}
     assert (readings[1].fields["index"], readings[2].kind, inferences.doubts) == (9, "MsgReadIndexResp", {})
 
 
