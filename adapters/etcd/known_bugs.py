@@ -330,6 +330,7 @@ KNOWN_BUGS = (
         since="3.7.0",
         fixed_in=("3.7.3",),
         fixed_source="https://github.com/etcd-io/etcd/blob/v3.7.3/server/etcdserver/raft.go",
+        signature=Signature(RAFT_CHECKERS, ("commit_monotonic",)),
     ),
     _make_bug(
         "https://github.com/etcd-io/etcd/pull/15815",

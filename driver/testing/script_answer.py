@@ -108,7 +108,7 @@ def _format_open_bugs(server: TestedServer) -> Iterator[str]:
 
 def _format_unshown_bugs(summaries: Summaries, server: TestedServer) -> Iterator[OutputLine]:
     shown = {sighting.bug for summary in summaries.values() for sighting in summary.sightings}
-    bugs = [bug for bug in server.known_bugs if bug.name and bug.name not in shown]
+    bugs = [bug for bug in server.known_bugs if bug.name and bug.has_scenario and bug.name not in shown]
     bugs = [bug for bug in bugs if bug.affects(server.version) or bug.is_open_in(server.version)]
     if not bugs:
         return

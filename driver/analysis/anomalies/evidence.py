@@ -209,7 +209,7 @@ class AnomalyEvidence:
 
     ``revocation`` ended the anomaly's lease too early. ``aborted`` is an earlier transaction with writes that failed at
     a read. ``compacted_ns`` and ``defragmented_ns`` are when the run's first compaction and defragmentation began,
-    and ``snapshot_ns`` is when its first snapshot was sent.
+    and ``snapshot_ns`` is when its first snapshot was sent. ``scaled_up_ns`` is when a log first began with a snapshot.
     """
 
     checker: str
@@ -242,6 +242,7 @@ class AnomalyEvidence:
     compacted_ns: int = NEVER
     defragmented_ns: int = NEVER
     snapshot_ns: int = NEVER
+    scaled_up_ns: int = NEVER
 
     @property
     def offender(self) -> str:

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftmon.driver.analysis.anomalies.evidence import AnomalyEvidence
+from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.stored_results import KnownBugRow
 from raftmon.setup.binaries.servers import spec_of
@@ -45,6 +46,9 @@ class Precondition(enum.Enum):
     COPIED_MESSAGE = "a message that arrived twice"
     ABORTED_TRANSACTION = "a transaction with writes that failed at a read"
     REVOCATION_BY_PAUSED_LEADER = "a lease that a former leader revoked after its pause"
+    TWO_LEADERS = "two nodes that led at once"
+    SCALE_UP = "a log that began with a snapshot, because a single replica got peers"
+    NO_RESTART = "messages that contradict each other without a restart of their sender between"
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +107,8 @@ class KnownBug:
     ``fixed_in`` has the first fixed release of each minor version, as ``fixed_source`` states. Older minor versions
     have the bug from ``since`` on, and newer minor versions do not. ``newest_affected`` is for a bug that a minor
     version has no fix for: the newest release that is known to have it. ``remedy`` is another way to avoid the bug.
-    ``test`` selects the test that shows a bug without a scenario, as ``-k`` of ``raftmon test all``.
+    ``test`` selects the test that shows a bug without a scenario, as ``-k`` of ``raftmon test all``. If only runs
+    have shown a bug, ``has_scenario`` is false.
     ``backported_to`` has the first affected release of minor versions before ``since``.
 
     In the run of a test that it ends, a bug excuses only what its ``signature`` names, the checkers that it
@@ -128,6 +133,7 @@ class KnownBug:
     damages: Collection[str] = ()
     crash: str = ""
     at_removal: bool = False
+    has_scenario: bool = True
 
     def explains(self, anomaly: Any, feature: str, happened: Collection[Precondition] = ()) -> bool:
         """Whether the bug explains an ``Anomaly`` in a test of this feature, after what has ``happened`` in it."""
@@ -230,6 +236,8 @@ def symptoms_of(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> Symptom
     restarts = [restart for restart in evidence.restarts if restart.down_ns <= evidence.complete_ns]
     has_power_cut = any(restart.lost for restart in restarts)
     restarted_ns = max((restart.up_ns for restart in restarts), default=0)
+    first_ns = min((message.time_ns for message in evidence.messages), default=0)
+    restarted_between = {restart.node for restart in restarts if first_ns < restart.up_ns}
     facts = {
         Precondition.RESTART: restarts,
         Precondition.SNAPSHOT: evidence.snapshot_ns < evidence.complete_ns,
@@ -241,6 +249,9 @@ def symptoms_of(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> Symptom
         Precondition.COPIED_MESSAGE: evidence.copies,
         Precondition.ABORTED_TRANSACTION: evidence.aborted,
         Precondition.REVOCATION_BY_PAUSED_LEADER: evidence.revocation and evidence.revocation.resumed_ns,
+        Precondition.TWO_LEADERS: evidence.together,
+        Precondition.SCALE_UP: evidence.scaled_up_ns <= evidence.complete_ns < NEVER,
+        Precondition.NO_RESTART: evidence.offender not in restarted_between,
     }
     return Symptoms(
         system=str(config.get("system") or ""),
@@ -266,6 +277,8 @@ def looks_like(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> str:
 
     bugs = " or ".join(f"{bug.name} ({bug.describe_fix(symptoms.versions)})" for bug in matches)
     doubt = "" if symptoms.versions else "; this server's version is not known"
+    if not matches[0].has_scenario:
+        return f"looks like {bugs}{doubt}: {matches[0].title} {matches[0].link}".rstrip()
     command = format_command("raftmon", "reproduce", matches[0].name)
     return f"looks like {bugs}{doubt}: `{command}` shows it in isolation"
 

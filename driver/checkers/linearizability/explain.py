@@ -66,10 +66,12 @@ def _list_operations(operations: Sequence[Operation], scale: Scale, key: Any) ->
 
 
 def name_violation(violation: ZoneConflict, columns: Columns) -> str:
-    """Return ``double-cas`` or ``stale-read`` if a violation is such an anomaly, otherwise ""."""
+    """Return ``double-cas``, ``aborted-read`` or ``stale-read`` if a violation is such an anomaly, otherwise ""."""
     operations = [columns.operation(row) for row in violation.rows]
     if violation.conflict is Conflict.DOUBLE_CAS:
         return "double-cas"
+    if violation.conflict is Conflict.NEVER_WRITTEN and _find_failed_write(operations[0], columns) is not None:
+        return "aborted-read"
     if violation.conflict is Conflict.CHAIN_ORDER and _replaced_value_of(*operations):
         return "stale-read"
     if violation.conflict is Conflict.ZONES:
@@ -132,8 +134,8 @@ def _seen_by(operation: Operation, *, after: bool = False) -> Any:
     return operation.value
 
 
-def _describe_unwritten_value(observer: Operation, scale: Scale, columns: Columns) -> str:
-    """Explain a value that no successful write produced: name a failed write of it, or else suggest ``--initial``."""
+def _find_failed_write(observer: Operation, columns: Columns) -> Operation | None:
+    """Return a write that certainly failed, and whose value an operation has seen. None if there is none."""
     value = _seen_by(observer)
     for row in range(len(columns)):
         candidate = columns.value[row]
@@ -141,8 +143,16 @@ def _describe_unwritten_value(observer: Operation, scale: Scale, columns: Column
         if has_value and columns.outcome[row] == OUTCOME_FAIL:
             operation = columns.operation(row)
             if operation.key == observer.key and operation.f not in ("read", "get", "r"):
-                failed = f"{scale.words(operation)}, which certainly failed"
-                return f"{scale.words(observer)} saw {value_text(value)}, which only came from {failed}"
+                return operation
+    return None
+
+
+def _describe_unwritten_value(observer: Operation, scale: Scale, columns: Columns) -> str:
+    """Explain a value that no successful write produced: name a failed write of it, or else suggest ``--initial``."""
+    value = _seen_by(observer)
+    if (write := _find_failed_write(observer, columns)) is not None:
+        failed = f"{scale.words(write)}, which certainly failed"
+        return f"{scale.words(observer)} saw {value_text(value)}, which only came from {failed}"
 
     hint = f" (if registers hold it at first, say so: raftmon check {initial_option(value)})"
     fits_in_option = isinstance(value, int | str) and not isinstance(value, bool)

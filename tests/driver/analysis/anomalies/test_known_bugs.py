@@ -9,7 +9,13 @@ import pytest
 
 from raftmon.checkers import History, RegisterChecker
 from raftmon.driver.analysis.anomalies.collect import collect
-from raftmon.driver.analysis.anomalies.evidence import AnomalyEvidence, IgnoredCondition, NodeRestart
+from raftmon.driver.analysis.anomalies.evidence import (
+    AnomalyEvidence,
+    IgnoredCondition,
+    LeaderOverlap,
+    NodeRestart,
+    ViolatingMessage,
+)
 from raftmon.driver.analysis.anomalies.known_bugs import known_bugs_of, looks_like, versions_of
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.scenarios.loader import scenarios
@@ -28,8 +34,8 @@ def config(spec, system="etcd"):
 
 @pytest.mark.parametrize("bug", [bug for system in FOLDERS for bug in known_bugs_of(system)], ids=lambda bug: bug.name)
 def test_a_bug_affects_the_versions_on_which_its_scenario_shows_it_and_no_control(bug):
-    assert bool(bug.test) != (bug.name in SCENARIOS)
-    if bug.test:
+    assert (bug.has_scenario and not bug.test) == (bug.name in SCENARIOS)
+    if bug.name not in SCENARIOS:
         return
     scenario = SCENARIOS[bug.name].scenario
     assert (scenario.title, scenario.fixed_in) == (bug.title, bug.fixed_in)
@@ -155,3 +161,47 @@ def test_the_kind_of_anomaly_decides_and_not_its_words(system, calls, is_known):
     )
     evidence = collect(RegisterChecker().check(history), history, None, RunLog(), {}, 0)
     assert bool(looks_like(evidence, {"system": system})) is is_known
+
+
+def violation(rule, **facts):
+    messages = tuple(ViolatingMessage(time_ns, 1, "", "n1") for time_ns in (10, 20))
+    return AnomalyEvidence("invariants", "x", rule=rule, messages=messages, **facts)
+
+
+@pytest.mark.parametrize("server", [config("hashicorp-raft@1.8.0", "hashicorp-raft"), config("consul@1.8.7", "consul")])
+@pytest.mark.parametrize("rule", ["old_term", "terms_monotonic", "log_kept"])
+def test_a_term_that_a_running_node_takes_back_is_the_race_of_hashicorp_raft(server, rule):
+    unrelated = (NodeRestart("n1", 1, 2), NodeRestart("n2", 12, 15))
+    found = looks_like(violation(rule, restarts=unrelated), server)
+    assert found.startswith("looks like hashicorp-old-term")
+    assert found.endswith("hashicorp/raft/issues/695")
+
+    assert looks_like(violation(rule, restarts=(NodeRestart("n1", 12, 15),)), server) == "", "its disk lost that"
+    assert looks_like(violation("one_vote"), server) == ""
+
+
+@pytest.mark.parametrize(
+    ("version", "scaled_up_ns", "is_known"), [("2.10.27", 20, True), ("2.10.27", 30, False), ("2.12.10", 20, False)]
+)
+def test_a_reused_group_needs_a_stream_that_was_scaled_up(version, scaled_up_ns, is_known):
+    found = looks_like(violation("log_matching", scaled_up_ns=scaled_up_ns), config(f"nats@{version}", "nats"))
+    assert ("nats-reused-group" in found) is is_known
+
+
+@pytest.mark.parametrize(("seen", "overlaps", "is_known"), [(2, 1, True), (2, 0, False), (7, 1, False)])
+def test_a_refused_value_that_is_read_is_known_only_with_two_leaders(seen, overlaps, is_known):
+    calls = [("write", 1, Outcome.OK), ("cas", [1, 2], Outcome.FAIL), ("read", seen, Outcome.OK)]
+    history = History(
+        Operation(0, f, "k", value, 2 * number, 2 * number + 1, outcome)
+        for number, (f, value, outcome) in enumerate(calls)
+    )
+    together = [LeaderOverlap("", ("n1", "n2"), (2, 3), 0, 9, "status")] * overlaps
+    evidence = collect(RegisterChecker().check(history), history, None, RunLog(), {}, 0, together)
+    assert ("nats-two-responses" in looks_like(evidence, config("nats@2.15.1", "nats"))) is is_known
+
+
+@pytest.mark.parametrize(
+    ("version", "is_known"), [("3.6.17", False), ("3.7.0", True), ("3.7.2", True), ("3.7.3", False)]
+)
+def test_reversed_messages_are_known_in_the_releases_that_send_them(version, is_known):
+    assert ("etcd-reversed" in looks_like(violation("commit_monotonic"), config(f"etcd@{version}"))) is is_known
