@@ -434,7 +434,10 @@ class DiskFault(_OnDisks):
         """Return a receipt with the number of calls that were slowed, failed, or found no space."""
         calls = {node: target.disk(node).count_affected(self._key) for node in self._affected}
         if not sum(calls.values()):
-            return Receipt("inconclusive", "no call of such a kind was made while it was active")
+            why = "no read, write or sync of the chosen kind met it"
+            if self._room_bytes is not None:
+                why = "no write needed more space than was left"
+            return Receipt("inconclusive", why)
         counts = ", ".join(f"{count:,} calls of {node}" for node, count in calls.items() if count)
         return Receipt("confirmed", f"{counts} met it")
 
