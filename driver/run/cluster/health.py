@@ -27,7 +27,7 @@ _PATIENCE_S = 2.0
 def _serves(cluster: Cluster, node: str, timeout_s: float) -> bool:
     try:
         return cluster.serves(node, timeout_s)
-    except Exception:  # a node that fails in any way does not serve
+    except (Exception, SystemExit):  # a node that fails in any way does not serve
         return False
 
 

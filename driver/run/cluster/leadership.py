@@ -211,7 +211,7 @@ class LeaderFinder:
         """Return a node's role and term, or None if it does not respond. Report only the first unexpected error."""
         try:
             return _normalize_leadership(adapter.leadership(node, timeout_s))
-        except Exception as error:  # many clients raise if the node is down
+        except (Exception, SystemExit) as error:  # many clients raise if the node is down
             if not self._reported_error and not isinstance(error, OSError | Definite | Indefinite):
                 self._reported_error = True
                 self._say(f"leadership({node.name}) raised {with_place(error)}: it counts as no answer")

@@ -19,7 +19,7 @@ class Pending:
 
     def __init__(self, call: Callable[[], Any]) -> None:
         self.result: Any = None
-        self.error: Exception | None = None
+        self.error: BaseException | None = None
         self.duration_s = 0.0
         self.ended_ns = 0
         self._ended = threading.Event()
@@ -36,7 +36,7 @@ class Pending:
         began_s = time.monotonic()
         try:
             self.result = call()
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             self.error = error
         self.duration_s = time.monotonic() - began_s
         self.ended_ns = time.monotonic_ns()
