@@ -24,7 +24,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.campaign import Workers, workers
 from raftmon.driver.trials.matrix import Matrix, asked_system
 from raftmon.driver.trials.single_run import find_median_outage
-from raftmon.driver.trials.sweep import open_sweep
+from raftmon.driver.trials.sweep import locate_sweep, open_sweep
 from raftmon.setup.binaries.releases import ordered
 from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.errors import InputError
@@ -132,7 +132,7 @@ def measure_faults(
 
     Runs that an earlier call has stored are reused. ``measured`` says when and on which machine.
     """
-    exists = (store / f"sweep-{matrix.digest}").is_dir()
+    exists = locate_sweep(store, "sweep", matrix).is_dir()
     with contextlib.closing(open_sweep(store, None, matrix, resume=exists)) as sweep:
         sweep.run(pool, store, timeout_s, "thin", lambda cell, row, where: say(f"{row.verdict} {cell.key} ({where})"))
         runs = sweep.rows()

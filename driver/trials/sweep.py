@@ -9,8 +9,10 @@ from __future__ import annotations
 import contextlib
 import csv
 import io
+import json
 import os
 import re
+import shlex
 import shutil
 import sqlite3
 import time
@@ -26,12 +28,14 @@ import orjson
 from rich.table import Table
 
 from raftmon.driver.histories.outages import qualify
-from raftmon.driver.storage.run_folder import RunFolder, check_name
+from raftmon.driver.storage.run_folder import RunFolder, check_name, json_object
 from raftmon.driver.trials.campaign import Workers
 from raftmon.driver.trials.matrix import Cell, Matrix
 from raftmon.driver.trials.single_run import COLUMNS, RunRow, find_median_outage, row_of
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
 from raftmon.setup.util.format_versions import check_format, keep_copy
+from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
+from raftmon.setup.util.shell_commands import find_option_values
 
 LEDGER_FORMAT = 3
 """The ``user_version`` of the database. In the first releases it was 0, with the same columns."""
@@ -142,6 +146,8 @@ def _copy_into_memory(path: Path) -> sqlite3.Connection:
 
 
 MATRIX = "matrix.json"
+PRIVATE_MATRIX = "private-matrix.json"
+"""Takes the place of ``MATRIX`` in a sweep with a secret and a program, whose arguments may spell it in any way."""
 KEEP = ("all", "failed", "thin")
 """Which files of a valid run are kept: all, none, or all except its packets and node data."""
 
@@ -194,24 +200,42 @@ def open_sweep(store: Path, name: str | None, matrix: Matrix | None, *, resume: 
     if name is None:
         if matrix is None:
             raise InputError("--resume needs --name, or the same lists as before, to know which sweep is meant")
-        name = f"sweep-{matrix.digest}"
+        name = locate_sweep(store, "sweep", matrix).name
     check_name(name)
 
     folder = store / name
-    recorded = _read_matrix(folder / MATRIX)
+    path = folder / (PRIVATE_MATRIX if os.path.exists(folder / PRIVATE_MATRIX) else MATRIX)
+    recorded = _read_matrix(path)
     if recorded is None:
         if resume:
             raise InputError(f"there is no sweep {name} in {store} to resume: leave --resume out to start it")
         assert matrix is not None
         return _create_sweep(store, name, matrix)
 
-    if matrix is not None and matrix != recorded:
-        raise InputError(
-            f"the sweep {name} was begun with other lists (see {folder / MATRIX}): give --name another name"
-        )
+    if matrix is not None and _identify(matrix.to_json()) != _identify(recorded.to_json()):
+        raise InputError(f"the sweep {name} was begun with other lists (see {path}): give --name another name")
     if not resume:
         raise InputError(f"the sweep {name} is there already: --resume continues it, --name starts another")
     return Sweep(folder, recorded)
+
+
+def locate_sweep(store: Path, prefix: str, matrix: Matrix) -> Path:
+    """Return the folder that is named after a matrix. With a secret, an earlier release may have had another digest."""
+    folder = store / f"{prefix}-{matrix.digest}"
+    if list_secrets() and not folder.exists():
+        for path in store.glob(f"{prefix}-{'[0-9a-f]' * len(matrix.digest)}/{MATRIX}"):
+            with contextlib.suppress(TypeError, ValueError, KeyError):  # another sweep is damaged
+                if _identify(json_object(path)) == _identify(matrix.to_json()):
+                    return path.parent
+    return folder
+
+
+def _identify(values: Mapping[str, Any]) -> str:
+    """Return what is equal for equal matrices, whichever spellings of a secret a release has replaced by references."""
+    options = list(values["options"])
+    for index, before, command in find_option_values(options, "client"):
+        options[index] = before + shlex.join(map(reveal_in_argument, shlex.split(command)))
+    return json.dumps({**values, "options": options}, sort_keys=True)
 
 
 def _read_matrix(path: Path) -> Matrix | None:
@@ -230,9 +254,12 @@ def _create_sweep(store: Path, name: str, matrix: Matrix) -> Sweep:
     if folder.exists():
         raise InputError(f"{folder} exists and is not a sweep: give --name another name")
 
+    is_private = list_secrets() and any(find_option_values(matrix.options, "client"))
+    path = folder / (PRIVATE_MATRIX if is_private else MATRIX)
     try:
         folder.mkdir(parents=True)
-        (folder / MATRIX).write_bytes(orjson.dumps(matrix.to_json(), option=orjson.OPT_INDENT_2))
+        path.touch(mode=0o600 if is_private else 0o666)
+        path.write_bytes(orjson.dumps(matrix.to_json(), option=orjson.OPT_INDENT_2))
     except OSError as error:
         raise InputError(f"the store {store} cannot be written ({error.strerror}): give --store another") from error
     return Sweep(folder, matrix)

@@ -21,7 +21,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell, Matrix
 from raftmon.driver.trials.single_run import RunRow, row_of, run_or_raise
-from raftmon.driver.trials.sweep import open_sweep
+from raftmon.driver.trials.sweep import locate_sweep, open_sweep
 from raftmon.setup.binaries.servers import spec_of
 
 _LONGEST_RUN_S = 25 * 3600.0  # clients may work for a day
@@ -78,7 +78,7 @@ class ComparedRun:
 
 def locate_comparison(matrix: Matrix, store: Path) -> Path:
     """Return the folder with the list of a comparison's runs."""
-    return store / f"compare-{matrix.digest}"
+    return locate_sweep(store, "compare", matrix)
 
 
 def observe_systems(

@@ -1,5 +1,7 @@
 """A sweep can be cut short and resumed, counts nothing twice, and says in its exit status what came of it."""
 
+import contextlib
+import json
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -157,3 +159,36 @@ def test_a_row_has_the_sentence_of_the_worst_checker_whatever_its_words() -> Non
     }
     sentences = [result["sentence"] for result in checkers.values()]
     assert row_of({"valid": "invalid", "sentences": sentences, "checkers": checkers}).sentence == "money is missing"
+
+
+@pytest.mark.parametrize("name", ["sw", None])
+@pytest.mark.parametrize(
+    "recorded",
+    [
+        "app '?pw=$<RAFTMON_PASSWORD:url>' '$<RAFTMON_PASSWORD:base64,root:,>' '-p$RAFTMON_PASSWORD'",
+        "app '?pw=Zq81%2Fa%2Bb' cm9vdDpacTgxL2ErYg== '-p$<RAFTMON_PASSWORD>'",
+    ],
+    ids=["1.2.0", "1.3.0"],
+)
+def test_an_earlier_sweep_with_a_password_in_its_program_is_resumed(tmp_path, monkeypatch, name, recorded):
+    monkeypatch.setenv("RAFTMON_PASSWORD", "Zq81/a+b")
+    folder = tmp_path / (name or "sweep-0123abcd")
+    folder.mkdir()
+    (folder / "matrix.json").write_text(json.dumps(MATRIX.to_json() | {"options": ["--client", recorded]}))
+
+    typed = replace(MATRIX, options=("--client", "app ?pw=Zq81%2Fa%2Bb cm9vdDpacTgxL2ErYg== -pZq81/a+b"))
+    with contextlib.closing(open_sweep(tmp_path, name, typed, resume=True)) as sweep:
+        assert sweep.folder == folder
+    with pytest.raises(InputError, match=r"other lists|no sweep"):
+        open_sweep(tmp_path, name, replace(MATRIX, options=("--client", "app other")), resume=True)
+
+
+def test_only_its_owner_can_read_the_programs_of_a_sweep_with_a_password(tmp_path, monkeypatch):
+    monkeypatch.setenv("RAFTMON_PASSWORD", "Zq81/a+b")
+    matrix = replace(MATRIX, options=("--client=app Zq81%2Fa%2Bb Zq81/a%2bb",))
+    open_sweep(tmp_path, "sw", matrix, resume=False).close()
+    (path,) = (tmp_path / "sw").glob("*.json")
+    assert (path.name, path.stat().st_mode & 0o777) == ("private-matrix.json", 0o600)
+    assert "Zq81%2Fa%2Bb" not in path.read_text()
+    with contextlib.closing(open_sweep(tmp_path, "sw", None, resume=True)) as sweep:
+        assert sweep.matrix == matrix
