@@ -81,6 +81,15 @@ def test_facts_that_cannot_be_read_give_no_verdict(unjudged, capsys, change, wor
     assert not (unjudged.path / RESULTS).exists()
 
 
+def test_a_damaged_row_of_the_facts_gives_no_verdict(unjudged, capsys):
+    unjudged.save(FACTS, unjudged.read(FACTS) | {"faults": [{"other": "shape"}]})
+
+    with pytest.warns(RuntimeWarning, match="left out the run's verdict"):
+        assert main(["check", str(unjudged.path)]) == 2
+    assert "facts.json or another file of the run is damaged" in capsys.readouterr().err
+    assert not (unjudged.path / RESULTS).exists()
+
+
 def test_check_runs_no_code_of_an_untrusted_run_for_its_verdict(unjudged, tmp_path):
     (tmp_path / "checker.py").write_text(f"open({str(tmp_path / 'ran')!r}, 'w')")
     unjudged.save(CONFIG, unjudged.read(CONFIG) | {"promises": {"register": f"{tmp_path}/checker.py:Mine"}})
