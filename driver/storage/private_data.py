@@ -10,7 +10,7 @@ import orjson
 
 from raftmon.driver.storage.older_runs import cut_program_quotes
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, json_lines, json_object, json_objects
-from raftmon.setup.util.format_versions import check_format
+from raftmon.setup.util.format_versions import PRIVATE_RUN_FORMAT, check_format
 from raftmon.setup.util.secret_variables import list_secrets, name_program, split_reference
 
 BACKUP_KEY = "a key of the backup"
@@ -84,8 +84,9 @@ def _without_arguments(value: Any) -> Any:
 
 
 def save_private_commands(folder: RunFolder, programs: Sequence[str]) -> None:
-    """Keep the commands for a replay, if the run's other files lack their arguments."""
+    """Keep the commands for a replay, if the run's other files lack their arguments. Such a run has its own format."""
     if programs and list_secrets():
+        folder.save(CONFIG, {**folder.read(CONFIG), "format": PRIVATE_RUN_FORMAT})
         folder.save(_COMMANDS, {"format": _COMMANDS_FORMAT, "programs": programs})
 
 

@@ -27,6 +27,7 @@ from raftmon.driver.storage.run_folder import CONFIG, MARK, RESULTS, STORES, Run
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.format_versions import PRIVATE_RUN_FORMAT
 from raftmon.setup.util.secret_variables import PASSWORD_VARIABLE
 
 _CLIENTS_CAPTURE = "clients.pcapng"
@@ -63,6 +64,7 @@ def open_shared(folder: RunFolder, *, private_data: bool = False) -> Iterator[Sh
         copy.path.mkdir(parents=True)
         omission = _copy_run(folder, copy)
         if has_private_commands(folder):
+            copy.save(CONFIG, {**copy.read(CONFIG), "format": PRIVATE_RUN_FORMAT})
             remove_program_arguments(copy)
             omission += "; also the arguments of your programs"
         copy.save(CONFIG, {**copy.read(CONFIG), _COPIED: omission})

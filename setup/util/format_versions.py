@@ -16,6 +16,8 @@ from raftmon.setup.errors import InputError
 
 RUN_FORMAT = 1
 """The format of a run's folder: ``format`` in its ``config.json``."""
+PRIVATE_RUN_FORMAT = 2
+"""The same, but the programs may be only names, which a reader of format 1 would start without their arguments."""
 
 
 def check_format(path: Path, found: object, known: int) -> int:
@@ -36,7 +38,7 @@ def run_config(path: Path, value: Any) -> Any:
     A configuration without a number has format 1. Runs of tests and explorations have none.
     """
     if isinstance(value, dict):
-        check_format(path, value.get("format", 1), RUN_FORMAT)
+        check_format(path, value.get("format", 1), PRIVATE_RUN_FORMAT)
     return value
 
 

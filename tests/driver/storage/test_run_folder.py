@@ -174,8 +174,8 @@ def test_a_folder_with_another_configuration_and_no_mark_is_no_run(changed: dict
 
 def test_a_run_that_a_newer_raftmon_recorded_is_refused_with_both_numbers(tmp_path: Path):
     run = made(tmp_path)
-    run.save(CONFIG, OLDEST | {"format": 2})
-    with pytest.raises(InputError, match="is of format 2, and this raftmon reads formats up to 1"):
+    run.save(CONFIG, OLDEST | {"format": 3})
+    with pytest.raises(InputError, match="is of format 3, and this raftmon reads formats up to 2"):
         find_run(run.path.name, tmp_path)
 
 
