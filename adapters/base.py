@@ -15,11 +15,19 @@ from typing import Any, Protocol, runtime_checkable
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name
 from raftmon.setup.topology import Host, Topology
+from raftmon.setup.util.secret_variables import redact
 
 _PROGRAM = re.compile(r"[\w-]+", re.ASCII)
 
 
-class Definite(Exception):
+class _RedactedError(Exception):
+    """An error whose text lacks the secret options. A client often passes on a server's response, or a URL."""
+
+    def __str__(self) -> str:
+        return redact(super().__str__())
+
+
+class Definite(_RedactedError):
     """The operation certainly did not happen. The message is the reason (``fail`` in the history).
 
     Set ``is_conflict`` if the server refused because of its data, as for a compare-and-set that found another value,
@@ -37,7 +45,7 @@ class NoConnection(Definite):
     """The operation did not happen, because the client had no connection to the node. The node refused nothing."""
 
 
-class Indefinite(Exception):
+class Indefinite(_RedactedError):
     """It is unknown whether the operation happened (``info`` in the history)."""
 
 

@@ -261,7 +261,7 @@ def cas_is_atomic(context: Context) -> None:
         except Broken as broken:
             errors.append(str(broken))
         except Exception as error:
-            errors.append(f"on a healthy cluster a client that counted got {type(error).__name__}: {error}")
+            errors.append(f"on a healthy cluster a client that counted got {with_place(error)}")
 
     threads = [threading.Thread(target=count, args=(nodes[number % len(nodes)],)) for number in range(_THREADS)]
     for thread in threads:
@@ -341,7 +341,7 @@ def close_never_raises(context: Context) -> None:
         client.close()
         client.close()
     except Exception as error:
-        raise Broken(f"close raised {type(error).__name__}: {error}") from error
+        raise Broken(f"close raised {with_place(error)}") from error
 
 
 CHECKS: tuple[Check, ...] = (

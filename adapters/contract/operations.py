@@ -21,6 +21,7 @@ from raftmon.adapters.capabilities import (
 from raftmon.adapters.contract.cluster import SERVES_S, Broken, Context, Skipped, expect
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.readiness import Readiness
+from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.topology import Host
 from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.waiting import NotInTime, eventually, until
@@ -243,7 +244,7 @@ def _write_until_acknowledged(client: Client, key: str, value: Any, timeout_s: f
     try:
         _retry(lambda: client.write(key, value), SERVES_S + timeout_s)
     except Exception as error:
-        raise Broken(f"a healed cluster acknowledged no write: {type(error).__name__}: {error}") from error
+        raise Broken(f"a healed cluster acknowledged no write: {with_place(error)}") from error
 
 
 def dead_or_stopped_node_fails_in_time(context: Context) -> None:

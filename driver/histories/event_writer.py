@@ -18,6 +18,7 @@ from typing import Any
 import orjson
 
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.util.secret_variables import redact
 
 MOST_BYTES = 1 << 20
 """The largest value that a history takes, as JSON."""
@@ -26,9 +27,9 @@ _NO_TEXT: Any = object.__str__  # what it gives is <object at 0x…>, or a set a
 
 
 def said(error: BaseException) -> str:
-    """Return the error's text, or the name of its type if it has none. A history can always record the result."""
+    """Return the error's text without secrets, or else the name of its type. A history can always record that."""
     try:
-        text = str(error)
+        text = redact(str(error))
     except Exception:
         text = ""
     return (text or type(error).__name__)[:_MAX_ERROR_CHARACTERS].encode(errors="replace").decode()

@@ -101,10 +101,12 @@ class Requests(NamedTuple):
         return int(min(self.until_ns[position], self.columns.ended_ns[self.rows[position]]))
 
     def find_error(self, position: int) -> str:
-        """Return the error with which a request ended before its timeout, or nothing."""
+        """Return the error with which a request ended before its timeout, in one line, or nothing."""
         is_prompt = self.find_end_ns(position) - int(self.call_ns[position]) < _PROMPT_SHARE * self.timeout_ns
         error = self.columns.rare.get(int(self.rows[position]), {}).get("error")
-        return str(error)[:_ERROR_LENGTH] if error and is_prompt and not self.is_answered[position] else ""
+        if not error or not is_prompt or self.is_answered[position]:
+            return ""
+        return " ".join(str(error).split())[:_ERROR_LENGTH]
 
     def find_answering_node(self, time_ns: int) -> str | None:
         """Return the node whose answer ended an outage at this time."""

@@ -24,6 +24,7 @@ from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.file_listing import provoke_messages, read_listing
 from raftmon.driver.testing.start import start_cluster
 from raftmon.setup.errors import EXIT_BROKEN_PIPE, EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError, RaftmonError
+from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.process.sandbox import enter
 
 _NAME = "nodes_serve_behind_the_monitor"
@@ -114,7 +115,7 @@ def _find_failure(arguments: argparse.Namespace, folder: RunFolder) -> str:
     except RaftmonError as error:
         return str(error)
     except Exception as error:
-        return f"a write through {test_cluster.nodes[0]} failed: {type(error).__name__}: {error}"
+        return f"a write through {test_cluster.nodes[0]} failed: {with_place(error)}"
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ from typing import Any
 
 from raftmon.adapters.base import Client, Definite, Indefinite
 from raftmon.adapters.capabilities import Lock
-from raftmon.driver.histories.event_writer import EventWriter, why_not_recordable
+from raftmon.driver.histories.event_writer import EventWriter, said, why_not_recordable
 from raftmon.setup.errors import RaftmonError
 
 FIRST_PROCESS = 2_000_000_000
@@ -82,7 +82,7 @@ class RecordedClient:
             raise
         except BaseException as error:
             self._process = next(self._processes)
-            text = str(error) if isinstance(error, Indefinite) else f"{type(error).__name__}: {error}"
+            text = str(error) if isinstance(error, Indefinite) else f"{type(error).__name__}: {said(error)}"
             put("info", value, {"error": text})
             raise
 

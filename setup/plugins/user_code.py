@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from raftmon.setup.errors import EXIT_USAGE, RaftmonError
+from raftmon.setup.util.secret_variables import redact
 
 _OWN = Path(__file__).parents[2]
 _PYTHON = {Path(sysconfig.get_path(name)) for name in ("stdlib", "platstdlib")}
@@ -76,7 +77,7 @@ def short_place(error: BaseException) -> str:
 def with_place(error: BaseException) -> str:
     """Format as ``TypeError: 'x' is no y (/home/me/my_system.py, line 12, in ready)``, if a user's file is involved."""
     place = place_in_user_code(error)
-    text = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+    text = f"{type(error).__name__}: {redact(str(error))}" if str(error) else type(error).__name__
     return text if place is None else f"{text} ({place})"
 
 

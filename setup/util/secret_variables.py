@@ -4,12 +4,15 @@ Everywhere else, a reference such as ``$RAFTMON_PASSWORD`` stands for a secret. 
 than raftmon's own, because it may come from the run of a stranger.
 
 A program's arguments can spell a secret in any way. So a process that has secrets records only the program's name.
+An error's text is needed, so ``redact`` takes the usual spellings out of it.
 """
 
 from __future__ import annotations
 
 import base64
 import contextlib
+import functools
+import html
 import json
 import os
 import re
@@ -29,11 +32,12 @@ _SPELLINGS: dict[str, Callable[[str], str]] = {
     ":json": lambda secret: json.dumps(secret)[1:-1],
     ":shell": shlex.quote,
 }
-"""By the suffix of a reference. Only earlier releases wrote a suffix, or a ``_BASE64_REFERENCE``."""
+"""By the suffix of a reference. Only earlier releases wrote a ``_BASE64_REFERENCE``."""
 _INNER_REFERENCE = re.compile(rf"\$<({_VARIABLE.pattern})({'|'.join(_SPELLINGS)})>", re.ASCII)
 """Stands anywhere in an argument. It differs from a shell's syntax, so the variables of a script stay the shell's."""
 _BASE64_REFERENCE = re.compile(rf"\$<({_VARIABLE.pattern}):base64,([\w%.~:,-]*)>", re.ASCII)
 """Stands for a text in Base64. It lists the parts around the secret: ``$<RAFTMON_PASSWORD:base64,root:,>``."""
+_LONGEST_ORDINARY_WORD = 4
 
 
 def keep_secret(secret: str, variable: str) -> str:
@@ -56,7 +60,7 @@ def split_reference(value: object) -> tuple[str, str] | None:
 
 def list_secrets() -> dict[str, str]:
     """Return the secrets of this process by their variables."""
-    return {name: os.environ[name] for name in sorted(os.environ) if _VARIABLE.fullmatch(name)}
+    return {name: os.environ[name] for name in sorted(filter(_VARIABLE.fullmatch, os.environ))}
 
 
 def refer_to_secret(option: str) -> str:
@@ -112,8 +116,11 @@ def reveal_in_argument(argument: str) -> str:
 
 
 def hide_in_program(command: str) -> str:
-    """Return a command with references for the secrets that its arguments have verbatim. It is still private."""
-    references = {secret: f"$<{variable}>" for variable, secret in list_secrets().items() if secret}
+    """Return a command with references for the ``_SPELLINGS`` of secrets in its arguments. It is still private."""
+    references: dict[str, str] = {}
+    for variable, secret in list_secrets().items():
+        for suffix, spell in _SPELLINGS.items() if secret else ():
+            references.setdefault(spell(secret), f"$<{variable}{suffix}>")
     kept = (_INNER_REFERENCE.pattern, _BASE64_REFERENCE.pattern, _VARIABLE.pattern)
     pattern = re.compile("|".join([*kept, *map(re.escape, sorted(references, key=len, reverse=True))]))
     try:
@@ -122,3 +129,42 @@ def hide_in_program(command: str) -> str:
         return command
     hidden = [pattern.sub(lambda match: references.get(match[0], match[0]), argument) for argument in arguments]
     return command if hidden == arguments else shlex.join([program, *hidden])
+
+
+def redact(text: str) -> str:
+    """Return a text with a reference in place of each secret of this process, also if it is escaped or in Base64."""
+    longest_first = sorted(list_secrets().items(), key=lambda item: len(item[1]), reverse=True)
+    for variable, secret in longest_first:
+        if bare_secret := secret.strip('"'):  # the text "123" is kept with quotes, to tell it from the number
+            text = _compile_spellings(bare_secret).sub(f"${variable}", text)
+    return text
+
+
+@functools.lru_cache(maxsize=64)
+def _compile_spellings(secret: str) -> re.Pattern[str]:
+    """Return a pattern for a secret. Encoders differ in what they escape, so each character has its own choice."""
+    escaped = "".join(map(_match_character, secret))
+    if len(secret) <= _LONGEST_ORDINARY_WORD:  # inside other words, a reference would give it away
+        return re.compile(rf"(?<![^\W_])(?:{escaped})(?![^\W_])")
+
+    # Base64 takes three bytes at a time, so a secret has three spellings. Their ends depend on the bytes around it.
+    patterns = [escaped]
+    for offset, skipped in enumerate((0, 2, 3)):
+        data = bytes(offset) + os.fsencode(secret)
+        digits = base64.b64encode(data).decode()[skipped : len(data) * 4 // 3]
+        for spelling in (digits, digits.replace("+", "-").replace("/", "_")):
+            patterns.append("".join(map(_match_character, spelling)))
+    return re.compile("|".join(patterns))
+
+
+def _match_character(character: str) -> str:
+    """Return a pattern for a character as URLs, JSON, Python, HTML and shells write it."""
+    data = os.fsencode(character)
+    percent = "".join(f"%{byte:02x}" for byte in data)
+    code = ord(character)
+    escapes = {
+        *(character, percent, percent.replace("%", "%25"), percent.replace("%", "\\x"), character.replace(" ", "+")),
+        *(f"\\{character}", json.dumps(character)[1:-1], f"\\u{code:04x}", shlex.quote(character)[1:-1] or character),
+        *(html.escape(character), f"&#{code};", f"&#x{code:x};"),
+    }
+    return f"(?i:{'|'.join(map(re.escape, sorted(escapes, key=len, reverse=True)))})"

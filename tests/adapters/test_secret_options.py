@@ -1,11 +1,14 @@
 """A secret option reaches its adapter, and nothing that is recorded or printed."""
 
+import base64
+import html
 import json
 import os
+import re
 import shlex
 from types import SimpleNamespace
 from unittest import mock
-from urllib.parse import quote
+from urllib.parse import quote, quote_plus
 
 import pytest
 
@@ -20,7 +23,7 @@ from raftmon.driver.run.replay import options_of
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.secret_variables import list_secrets, name_program, reveal_in_argument
+from raftmon.setup.util.secret_variables import list_secrets, name_program, redact, reveal_in_argument
 from raftmon.setup.util.shell_commands import format_command
 
 ADAPTER = SimpleNamespace(secret_options=("user:password", "api-key"))
@@ -162,3 +165,33 @@ def test_a_refused_command_is_not_quoted(command):
 def test_the_references_of_earlier_releases_stay_readable(monkeypatch, recorded, argument):
     monkeypatch.setenv("RAFTMON_PASSWORD", "a/b+ c")
     assert reveal_in_argument(recorded) == argument
+
+
+@pytest.mark.parametrize("secret", ["Zq81-made/up+pw", "Zq81 'a'<b>&\"c\"\\d%41", "Zq81-ü€😀\n?>>>???", '"Zq8112"'])
+@pytest.mark.parametrize(
+    "spell",
+    [
+        *(str, quote, quote_plus, json.dumps, repr, html.escape, shlex.quote, str.encode),
+        lambda secret: quote(quote(secret, safe="")),
+        lambda secret: json.dumps(secret).replace("/", "\\/").replace("<", "\\u003C"),
+    ],
+)
+def test_an_error_loses_a_secret_however_it_is_escaped(monkeypatch, secret, spell):
+    monkeypatch.setenv("RAFTMON_SECRET_TOKEN", secret)
+    text = redact(f"502 for {spell(secret.strip(chr(34)))} from n1")
+    assert re.fullmatch(r"""502 for b?['"]?\$RAFTMON_SECRET_TOKEN['"]? from n1""", text)
+
+
+@pytest.mark.parametrize("encode", [base64.b64encode, base64.urlsafe_b64encode])
+@pytest.mark.parametrize("user", ["", "root:", "user1:", "user12:"])
+def test_an_error_loses_a_secret_in_base64(monkeypatch, encode, user):
+    monkeypatch.setenv("RAFTMON_PASSWORD", "Zq81?>>>???pw")
+    before, after = redact(encode(f"{user}Zq81?>>>???pw".encode()).decode()).split("$RAFTMON_PASSWORD")
+    assert len(before) <= len(user) * 4 / 3 + 1
+    assert len(after.rstrip("=")) <= 1
+
+
+def test_a_short_secret_is_replaced_only_as_a_word(monkeypatch):
+    monkeypatch.setenv("RAFTMON_PASSWORD", "etcd")
+    monkeypatch.setenv("RAFTMON_SECRET_EMPTY", "")
+    assert redact("etcdserver: refused root:etcd@n1") == "etcdserver: refused root:$RAFTMON_PASSWORD@n1"

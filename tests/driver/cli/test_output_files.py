@@ -22,7 +22,7 @@ _NAMES_A_PATH = re.compile(r"FILE|DIR|FOLDER|PATH|\bOUT\b|\.[a-z]+")
 _SAYS_THAT_IT_WRITES = re.compile(r"\b(write|save|export)s? (the|a|an|it|to)\b")
 
 NO_OUTPUTS = {
-    *("--binary", "--git", "--join", "--matrix", "--rules", "--socket", "--system", "--tls-keys"),
+    *("--binary", "--git", "--join", "--matrix", "--rules", "--socket", "--system", "--tls-keys", "--trace"),
     *("bisect scenario", "check what", "convert source", "decode file", "explain more", "explain source"),
     *("export source", "messages source", "replay run", "reproduce names", "shrink run", "step file"),
     *("test capture", "timeline source"),
