@@ -215,7 +215,7 @@ class _NodeReader:
             if result.outcome is Outcome.OK:
                 self.answered.add(number)
                 continue
-            self.error = self.error or result.error
+            self.error = self.error or " ".join(result.error.split())
             if not patient:
                 return
 

@@ -85,9 +85,9 @@ def _classify(error: BaseException) -> tuple[Ending, str]:
     if isinstance(error, BadVerdict):
         return error.ending, str(error)
     if isinstance(error, Indefinite):
-        return Ending.UNKNOWN, f"an operation got no response: {error}"
+        return Ending.UNKNOWN, f"an operation got no response: {' '.join(str(error).split())}"
     if isinstance(error, Definite):
-        return Ending.FAILED, f"an operation was refused: {error}"
+        return Ending.FAILED, f"an operation was refused: {' '.join(str(error).split())}"
 
     endings = (
         (pytest.skip.Exception, Ending.NOT_APPLICABLE),
