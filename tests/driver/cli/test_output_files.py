@@ -31,10 +31,10 @@ NO_OUTPUTS = {
 }
 """What only looks like an output: an option of any command, or a command's argument. All others must refuse."""
 
-_SHORT_RUN = "--duration 0.5 --rate 20"
+_SHORT_RUN = "--duration 1 --rate 20"
 COMMAND_LINES = {
     "atlas": f"--systems memory --faults none --runs 1 {{}} -- {_SHORT_RUN}",
-    "change-check": f"--from etcd --to etcd --faults none --runs 1 --most-runs 1 {{}} -- {_SHORT_RUN}",
+    "change-check": f"--from etcd@3.4.23 --to etcd --faults none --runs 1 --most-runs 1 {{}} -- {_SHORT_RUN}",
     "check": "store/history.jsonl {}",
     "compare": f"--systems memory {{}} -- --fault none {_SHORT_RUN}",
     "compare --markdown": "--scenarios all --systems etcd@3.5.30 --repeat 0 {}",
