@@ -1,8 +1,8 @@
 """Draw legal runs on correct servers from seeds, and check everything that raftmon says about them.
 
 Each result is noted in the store as its run ends. A later call with the same code skips those seeds, so it resumes
-after an interruption. Only runs with a wrong statement are kept. Exit status: 1 if there was one, or if at least 2% of
-100 or more runs were unknown.
+after an interruption. Runs with a wrong statement are kept, and with --operations all that are not valid.
+Exit status: 1 if there was a wrong statement, or if at least 2% of 100 or more runs were unknown.
 
 make soak-verdicts RUNS=500 SEED=1000 JOBS=4
 """
@@ -24,6 +24,8 @@ from pathlib import Path
 
 from raftmon.setup.process.python_child import end_with_parent
 from tests.tools.soak_verdicts.execution import OBSERVED
+from tests.tools.soak_verdicts.operations import execution as operations
+from tests.tools.soak_verdicts.operations.plans import draw_operation_plan
 from tests.tools.soak_verdicts.pairs import draw_first_plan, try_comparison
 from tests.tools.soak_verdicts.plans import draw_election_plan, draw_incident_plan, draw_plan
 from tests.tools.soak_verdicts.trial import CHECKS, Failure, Trial, try_plan
@@ -45,11 +47,14 @@ def parse_arguments(words: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--again", action="store_true", help="run seeds again that have a result")
     parser.add_argument("--recheck", action="store_true", help="run nothing, and check the kept outputs again")
     parser.add_argument("--keep", action="store_true", help="keep the runs without a wrong statement, too")
-    parser.add_argument("--list", action="store_true", help="print each seed's command line, and run nothing")
+    parser.add_argument("--list", action="store_true", help="print each seed's plan, and run nothing")
     parser.add_argument("--elections", action="store_true", help="draw only short runs of etcd in which roles change")
     parser.add_argument("--incidents", action="store_true", help="draw runs with outages, every second one not of etcd")
     parser.add_argument("--pairs", action="store_true", help="draw runs that differ in one thing, and compare causes")
+    parser.add_argument("--operations", action="store_true", help="draw what operators do, on each system with a codec")
     arguments = parser.parse_args(words)
+    if arguments.operations and (arguments.raftmon or arguments.recheck):
+        parser.error("--operations runs tests with this checkout: leave out --raftmon and --recheck")
     arguments.draw = draw_election_plan if arguments.elections else draw_plan
     if arguments.elections:
         arguments.store /= "elections"
@@ -59,6 +64,9 @@ def parse_arguments(words: Sequence[str] | None) -> argparse.Namespace:
     elif arguments.pairs:
         arguments.draw = draw_first_plan
         arguments.store /= "pairs"
+    elif arguments.operations:
+        arguments.draw = draw_operation_plan
+        arguments.store /= "operations"
     return arguments
 
 
@@ -109,6 +117,8 @@ def run_trials(arguments: argparse.Namespace, seeds: Sequence[int]) -> Iterator[
         store = arguments.store / f"seed-{seed}"
         if arguments.pairs:
             return try_comparison(raftmon, seed, store, keep=arguments.keep)
+        if arguments.operations:
+            return operations.try_operations(arguments.draw(seed), store, keep=arguments.keep)
         return try_plan(raftmon, arguments.draw(seed), store, keep=arguments.keep, reuse=arguments.recheck)
 
     pool = ThreadPoolExecutor(arguments.jobs)
@@ -127,19 +137,16 @@ def describe_causes(trials: Sequence[Trial], arguments: argparse.Namespace) -> I
         for failure in trial.failures:
             details[failure.check, failure.kind].setdefault(trial.seed, failure.detail)
 
-    def measure_size(seed: int) -> tuple[int, int]:
-        plan = arguments.draw(seed)
-        return len(plan.faults) + len(plan.rules), plan.duration_s
-
     other = ["--raftmon", str(arguments.raftmon)] if arguments.raftmon else []
     other += ["--elections"] if arguments.elections else []
     other += ["--incidents"] if arguments.incidents else []
     other += ["--pairs"] if arguments.pairs else []
+    other += ["--operations"] if arguments.operations else []
     for (check, kind), by_seed in sorted(details.items()):
-        seed = min(by_seed, key=measure_size)
+        seed = min(by_seed, key=lambda seed: arguments.draw(seed).size)
         yield f"{check}: {kind} (seeds {', '.join(map(str, by_seed))})"
         yield f"  seed {seed}: {by_seed[seed]}"
-        yield f"  ran:    raftmon run {shlex.join(arguments.draw(seed).list_arguments())}"
+        yield f"  ran:    {arguments.draw(seed).describe()}"
         yield f"  kept:   {arguments.store / f'seed-{seed}' / ('' if arguments.pairs else 'latest')}"
         yield f"  repeat: {shlex.join(['python', '-m', str(__package__), '--again', '--seed', str(seed), *other])}\n"
 
@@ -158,7 +165,7 @@ def main(words: Sequence[str] | None = None) -> int:
     seeds = range(arguments.seed, arguments.seed + arguments.runs)
     if arguments.list:
         for seed in seeds:
-            print(f"raftmon run {shlex.join(arguments.draw(seed).list_arguments())}")
+            print(arguments.draw(seed).describe())
         return 0
 
     arguments.store.mkdir(parents=True, exist_ok=True)
@@ -177,9 +184,11 @@ def main(words: Sequence[str] | None = None) -> int:
             print("\n" + json.dumps({"code": code, **trial._asdict()}), end="", file=file, flush=True)
             kinds = "; ".join(dict.fromkeys(failure.kind for failure in trial.failures)) or "nothing wrong"
             print(f"seed {trial.seed} ({trial.verdict}, {trial.seconds:.0f} s): {kinds}", file=sys.stderr)
+            if trial.remark:
+                print(f"  {arguments.draw(trial.seed).describe()}\n  {trial.remark}", file=sys.stderr)
 
     trials = [done[seed] for seed in seeds if seed in done]
-    checks = ["pairs"] if arguments.pairs else CHECKS
+    checks = ["pairs"] if arguments.pairs else operations.CHECKS if arguments.operations else CHECKS
     print("\n".join([*describe_causes(trials, arguments), *describe_totals(trials, checks)]))
     for name, is_etcd in (("etcd", True), ("other systems", False)):
         own = [each for each in trials if arguments.draw(each.seed).server.startswith("etcd") == is_etcd]

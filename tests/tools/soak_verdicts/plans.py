@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import shlex
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from random import Random
@@ -194,6 +195,13 @@ class Plan:
     options: tuple[str, ...] = ()
     faults: tuple[Injection, ...] = ()
     rules: tuple[Injection, ...] = ()
+
+    @property
+    def size(self) -> tuple[int, ...]:
+        return len(self.faults) + len(self.rules), self.duration_s
+
+    def describe(self) -> str:
+        return f"raftmon run {shlex.join(self.list_arguments())}"
 
     def to_json(self) -> dict[str, Any]:
         injections = {

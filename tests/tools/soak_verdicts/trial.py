@@ -51,6 +51,7 @@ class Trial(NamedTuple):
     seconds: float
     unexplained_s: float = 0.0  # of the incidents
     incidents_s: float = 0.0
+    remark: str = ""  # the proofs of its operations, or the reasons for its verdict
 
 
 def list_failures(plan: Plan, folder: Path | None, outputs: Outputs, stretches: Sequence[Stretch]) -> list[Failure]:
