@@ -45,7 +45,7 @@ _VOTE = {
 }
 _VOTED = {"voteGranted": rf"(is)?(pre)?(vote)?grant(ed)?|voted?|{_YES}", "reject": _NO, "preVote": _PRE_VOTE}
 _APPEND = {
-    "prevLogIndex": r"prev|(leader)?prev?(log|entry)?index|prefixlen(gth)?|loglength|lastlogindex",
+    "prevLogIndex": r"prev(logentry)?|(leader)?prev?(log|entry)?index|prefixlen(gth)?|loglength|lastlogindex",
     "prevLogTerm": r"(leader)?prev?(log|entry)?term|prefixterm|(last)?logterm",
     "leaderCommit": r"(leaders?|last)?commit(index|length|id)?",
     "entries": r"(log|new)?entr(ies|y)|suffix|logs?",
@@ -79,7 +79,7 @@ _PATTERNS: Mapping[str, Mapping[str, str]] = {
 }
 _ADDRESSING = re.compile(
     r"(leader|candidate|follower|voter|node|server|peer|sender|source|src|from|to|target|dest|dst|cluster)?"
-    r"(id|name|addr|address|url|host|port)?|(is)?heartbeat|jsonrpc|time(stamp)?|error"
+    r"(id|name|addr|address|url|host|port)?|(is)?heartbeat|jsonrpc|time(stamp)?|error|leadershiptransfer"
 )
 _LABELS = (
     (SNAPSHOT, r"snapshot|^msgsnap$"),
@@ -155,7 +155,12 @@ def _find_usual_kind(label: str) -> str | None:
 
 def name_etcd_type(number: int, content: Mapping[str, Any]) -> str | None:
     """Return the name of a numeric type, or None unless the message has the structure of etcd-io/raft."""
-    return _ETCD_TYPES.get(number) if set(map(normalise, content)) >= _ETCD_FIELDS else None
+    return _ETCD_TYPES.get(number) if has_etcd_structure(content) else None
+
+
+def has_etcd_structure(content: Mapping[str, Any]) -> bool:
+    """Whether a message has the fields of the one structure that etcd-io/raft and raft-rs use for all kinds."""
+    return set(map(normalise, content)) >= _ETCD_FIELDS
 
 
 def find_side_kind(labels: Iterable[str]) -> str | None:
@@ -249,7 +254,20 @@ class Vocabulary:
                 fields.values[role] = content[best[0]]
             else:
                 fields.unknown.update((name, content[name]) for name in best)
+        self._prefer_reject(rpc, fields)
         return fields
+
+    def _prefer_reject(self, rpc: str, fields: RoleFields) -> None:
+        """Let ``reject`` decide if the opposite field is only a guess. In etcd-io/raft, ``vote`` is a node's id."""
+        if "reject" not in fields.names:
+            return
+        for role in fields.names.keys() & {"voteGranted", "success"}:
+            name = fields.names[role]
+            value = fields.values[role]
+            if self.is_corrected(name, rpc) or self.find_outcome(value) is not None:
+                continue
+            if self.is_corrected(fields.names["reject"], rpc) or not isinstance(value, bool):
+                fields.unknown[fields.names.pop(role)] = fields.values.pop(role)
 
     def flatten(self, content: Mapping[Any, Any], labels: list[str]) -> dict[str, Any]:
         """Return a message's fields with those of its envelopes. Names that may state its kind are added to labels.
@@ -264,20 +282,39 @@ class Vocabulary:
         # The outermost field keeps the name. A term beside an index is probably not the message's own.
         positions = {path[:-1] for _, path, _ in leaves if len(path) > 1 and normalise(path[-1]) == "index"}
         flat: dict[str, Any] = {}
+        spellings: dict[str, str] = {}  # an envelope may have "term", and its content "Term"
         for short, path, value in sorted(leaves, key=lambda item: (item[1][:-1] in positions, len(item[1]))):
             name = self._find_described(path) or short
+            name = spellings.setdefault(normalise(name), name)
             if name not in flat:
                 flat[name] = value
             elif self._may_be_position(path):  # otherwise the envelope only repeats a field of its message
                 flat[".".join(path)] = value
+            elif not flat[name] and self.role_of("", name) == "term":  # a sender need not fill in that copy
+                flat[name] = value
         return flat
 
     def flatten_entry(self, content: Mapping[Any, Any]) -> Mapping[str, Any]:
         """Return an entry's fields. Nested fields are included if its term is not among the outermost."""
-        if any(self.role_of(ENTRY, str(name)) == "term" for name in content):
+        if self._has_role(ENTRY, "term", content):
             return content
         leaves = (leaf for name, value in content.items() for leaf in list_leaves((str(name),), value))
         return {self._find_described(path) or ".".join(path): value for path, value in leaves}
+
+    def _has_role(self, rpc: str, role: str, content: Mapping[Any, Any]) -> bool:
+        return any(self.role_of(rpc, str(name)) == role for name in content)
+
+    def _open_beside_term(self, name: str, value: Any, outer: Mapping[Any, Any]) -> dict[Any, Any] | None:
+        """Return the message in a field of an envelope that has a term, or None if that field holds something else."""
+        is_text = isinstance(value, str | bytes)
+        inner = _open_envelope(value) if is_text or name in _ENVELOPES else None
+        if not isinstance(inner, dict) or isinstance(value, list) or self.role_of(APPEND, name) == "entries":
+            return None
+        if name in self._paths_below:
+            return inner
+        if self._has_role(SNAPSHOT, "lastIncludedIndex", outer):
+            return None  # the state machine's data may have any keys
+        return inner if name in _ENVELOPES - _CONTENTS or self._has_role("", "term", inner) else None
 
     def _may_be_position(self, path: FieldPath) -> bool:
         return len(path) > 1 and normalise(path[-2]) not in _ENVELOPES and self.role_of("", path[-1]) in ("term", None)
@@ -296,16 +333,19 @@ class Vocabulary:
             yield from (("term", path, value) for path, value in leaves if path[-1] == "term")
             return
 
-        has_term = any(self.role_of("", str(name)) == "term" for name in content)
+        has_term = self._has_role("", "term", content)
         for key, value in content.items():
             name = str(key)
             path = (*parents, name)
             plain = normalise(name)
             role = self.role_of(APPEND, name)
-            nested = _open_envelope(value) if plain in _ENVELOPES and not has_term else value
             described = self._paths_below.get(plain, ())
+            nested = _open_envelope(value) if (plain in _ENVELOPES or described) and not has_term else value
             # The application's data stays nested.
             is_content = not described and (role == "entries" or (has_term and plain in _CONTENTS))
+            if has_term and (inner := self._open_beside_term(plain, value, content)):
+                nested = inner
+                is_content = False
 
             if value is None and (described or _LOG_ID.fullmatch(plain)):  # the position of an empty log
                 for rest in described or [("index",), ("term",)]:

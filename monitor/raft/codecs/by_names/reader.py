@@ -235,6 +235,8 @@ class NamedReader:
             reading = ParsedMessage("MsgTimeoutNow")
         else:
             reading = self._read_append(request, fields, typed=envelope.typed)
+            if request.rpc == names.APPEND and names.has_etcd_structure(message.content):
+                reading.kind = "MsgApp"  # also without entries, because heartbeats have their own type and responses
 
         # A leader must have received votes, and a commit index needs acknowledgements.
         if rpc in (names.APPEND, names.HEARTBEAT):

@@ -61,8 +61,10 @@ def list_accusations(sent, readings, inferences):
 
 
 def assert_read_as_sent(sent, readings):
+    has_heartbeats = any(original.kind == "MsgHeartbeatResp" for original in sent)
     for original, reading in zip(sent, readings, strict=True):
-        kind = "MsgHeartbeat" if original.kind == "MsgApp" and not original.entries else original.kind
+        is_heartbeat = original.kind == "MsgApp" and not original.entries and not has_heartbeats
+        kind = "MsgHeartbeat" if is_heartbeat else original.kind
         fields = reading.fields
         assert (reading.kind, fields["term"], fields.get("reject", False)) == (kind, original.term, original.reject)
         assert original.reject or fields.get("index", 0) == original.index, original
