@@ -50,6 +50,7 @@ class NatsAdapter:
     """
 
     name = "nats"
+    leader_is_asked = True  # the wire has the leader of JetStream's own group too
     needs_majority = True
     promises = _AT_LEAST_ONCE
     joins_running = True

@@ -110,7 +110,8 @@ def parser(options: CommandParser) -> None:
         "--trace WHAT",
         "follow one operation from its call to its response, and split its latency: op:N (see timeline --ops), "
         "op:slowest, or op:slowest-read and so on. Or follow the first such write to its commit on each node: KEY, "
-        "KEY=VALUE, or index:N of the log. --since, --until and (for a write) --term limit the choice",
+        "KEY=VALUE, or index:N of the log. --since, --until and (for a write) --term and --where limit "
+        "the choice, as in --trace index:10 --where 'group = 2'",
     )
     options.add(
         "--rule RULE", "dry run: only messages on which this rule would act, with its action; repeatable", many=True
@@ -164,6 +165,8 @@ def _check_options(arguments: argparse.Namespace) -> None:
             raise InputError(
                 f"--rule and --rules list what rules would do to the recorded messages: leave out --{name}"
             )
+    if "--where" in given and arguments.trace is not None and not arguments.trace.startswith("op:"):
+        given.remove("--where")  # it chooses among the writes
     if arguments.trace is not None and (given or arguments.stats):
         raise InputError(f"--trace selects its messages itself: leave out {', '.join(given) or '--stats'}")
     if arguments.follow and (arguments.lost or arguments.format == "mermaid"):

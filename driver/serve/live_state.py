@@ -130,7 +130,7 @@ def read_cluster(folder: RunFolder) -> bytes:
 
     at_s = read_clock_s(folder)
     active = [rule for rule in rules if rule.is_active and not stats["paused"]]
-    group = max(present, key=lambda node: node.commit).group if present else ""
+    group = max(present, key=lambda node: (node.is_in_busiest_group, node.commit)).group if present else ""
     decoded = {node.name: node for node in present if node.group == group}
     names = list(dict.fromkeys([*(plan.get("nodes") or ()), *(each.node for each in log.select(NodeStarted))]))
     names = [name for name in names if name not in plan.get("client_hosts", ())] or list(decoded)
@@ -163,7 +163,7 @@ def _read_present(folder: RunFolder) -> list[PresentNode]:
 def _describe_sight(present: Sequence[PresentNode], group: str, stats: Mapping[str, Any]) -> str:
     """Return what the picture cannot show, and why."""
     if len(groups := {node.group for node in present}) > 1:
-        return f"The roles are those in {group}, the busiest of {len(groups)} Raft groups."
+        return f"The roles are those in group {group}, the busiest of {len(groups)} Raft groups."
     if present:
         return ""
     reason = "TLS hides the messages" if is_encrypted(stats) else "No message is decoded"

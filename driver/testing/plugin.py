@@ -230,10 +230,11 @@ def history(cluster: Any) -> Any:
 
 
 @pytest.fixture
-def raft(_steering: Any) -> Any:
+def raft(_steering: Any) -> Iterator[Any]:
     """Return the steering of a cluster with equal logs (raftmon.driver.testing.steering.fixture.TestRaft)."""
-    _steering.settle()
-    return _steering
+    with _steering.choose_group_of_keys():
+        _steering.settle()
+        yield _steering
 
 
 @pytest.fixture

@@ -34,7 +34,7 @@ from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import parse_rule, with_items, write_action
 from raftmon.monitor.rules.node_signals import NodeSignals
-from raftmon.monitor.rules.rule import Rule, RuleSet, acts_at_once, named_roles, with_roles
+from raftmon.monitor.rules.rule import Rule, RuleSet, acts_at_once, named_group, named_roles, with_roles
 from raftmon.monitor.rules.scripts import Scripts
 from raftmon.monitor.rules.verdict import ACCEPT, Verdict
 from raftmon.setup.topology import Link
@@ -122,10 +122,9 @@ class _DryStage(MessageRules):
         self._actions: list[tuple[str, Action]] = []
         self._released: list[MessageHead] = []
 
-    @property
-    def leader(self) -> str | None:
-        """The newest leader, None before the first."""
-        return self._newest_leader.node
+    def find_leader(self, group: str) -> str | None:
+        """Return the newest leader of a Raft group, or else of the first group. None before the first leader."""
+        return next((newest.node for name, newest in self._newest_leaders.items() if group in ("", name)), None)
 
     def evaluate(self, sample: MessageSample) -> MessageResult:
         """Return what the rules do at a message."""
@@ -248,10 +247,9 @@ class DryRun:
 
     def _activate_waiting_rules(self, now_ns: int) -> None:
         """Activate the rules whose triggers have fired, and those about roles as soon as a leader is known."""
-        leader = self._stage.leader
         for name, rule in list(self._waiting.items()):
             if named_roles(rule, self.names):
-                if leader is None:
+                if (leader := self._stage.find_leader(named_group(rule))) is None:
                     continue
                 rule = with_roles(rule, leader, [node for node in self.names if node != leader])
 

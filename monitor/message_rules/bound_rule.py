@@ -127,7 +127,7 @@ class Replays:
             self._ensure_buffer(rule, action, message.since_ns).messages.append(message)
             # A function's trigger is armed only now, after the other triggers have seen this message.
             if message.head.kind in LEADER_KINDS and message.head.term:
-                self._watch.assume_leader(message.link.source, message.head.term)
+                self._watch.assume_leader(message.link.source, message.head.term, message.head.group)
 
     def _replay(self, messages: deque[KeptMessage], _armed: ArmedTrigger) -> None:
         while messages:

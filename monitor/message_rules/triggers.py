@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -301,13 +302,18 @@ class TriggerWatch:
         self.armed: dict[str, ArmedTrigger] = {}
         self._waiting: list[ArmedTrigger] = []
         self._numbers = itertools.count(1)  # no name is used again, because its former owner may still disarm it
-        self._newest = NewestLeader()
+        self._newest: dict[str, NewestLeader] = defaultdict(NewestLeader)  # by Raft group
+        self._group = ""  # whose leader counts; empty for any
         self._occasion = Occasion()
 
     @property
     def leader(self) -> str | None:
-        """The last known leader, according to the messages that were read. None while no trigger waits."""
-        return self._newest.node if self._waiting else None
+        """The last known leader, according to the messages that were read.
+
+        None while no trigger waits, and if there are several Raft groups.
+        """
+        leaders = [newest.node for newest in list(self._newest.values())]
+        return leaders[0] if self._waiting and len(leaders) == 1 else None
 
     @property
     def waiting(self) -> bool:
@@ -323,17 +329,22 @@ class TriggerWatch:
             del self.armed[next(name for name in self.armed if name not in waiting)]
 
         if not self._waiting:  # the state may be outdated, because no message was read while no trigger waited
-            self._newest = NewestLeader()
+            self._newest.clear()
+            self._group = ""
             self._occasion = Occasion()
         name = f"t{next(self._numbers)}"
         armed = self.armed[name] = ArmedTrigger(name, trigger, now_ns, on_fire)
         self._waiting.append(armed)
         return armed
 
-    def assume_leader(self, node: str, term: int) -> None:
-        """Begin with this leader, unless one is known. Call it after ``arm``: the leader may never send again."""
-        if self._newest.node is None:
-            self._newest.heard(node, term)
+    def assume_leader(self, node: str, term: int, group: str = "") -> None:
+        """Begin with this leader, unless one is known. Call it after ``arm``: the leader may never send again.
+
+        From then on, the leaders of other Raft groups do not count.
+        """
+        self._group = group
+        if self._newest[group].node is None:
+            self._newest[group].heard(node, term)
 
     def disarm(self, name: str) -> bool:
         """Remove a trigger, whatever its state. Return whether it existed."""
@@ -380,9 +391,9 @@ class TriggerWatch:
             state.term = term
             changed.add("term")
 
-        if head.kind in LEADER_KINDS and term:
-            old_leader = self._newest.node
-            if self._newest.heard(link.source, term) and old_leader not in (None, link.source):
+        if head.kind in LEADER_KINDS and term and self._group in ("", head.group):
+            old_leader = self._newest[head.group].node
+            if self._newest[head.group].heard(link.source, term) and old_leader not in (None, link.source):
                 changed.add("leader")
                 state.match.clear()
 

@@ -14,11 +14,11 @@ import zlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import orjson
 
-from raftmon.monitor.raft.database.query import cluster_now, leader_heard
+from raftmon.monitor.raft.database.query import GroupLeader, find_group_leader, leader_heard
 from raftmon.monitor.raft.database.reading import WANTED, open_messages, want
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
@@ -198,10 +198,10 @@ class LeaderView:
         self._watch = watch
         self._names = names
 
-    def now(self) -> Roles | None:
-        """Return the current leader and followers. None if there is no leader, or if nothing has been decoded yet.
+    def now(self, group: str = "") -> Roles | None:
+        """Return the current leader and followers of the named Raft group, or else of the busiest.
 
-        Raises InputError if the system has several Raft groups, each with its own leader.
+        None if there is no leader, or if nothing has been decoded yet.
         """
         heads = read_heads(self._record.parent)
         if heads is not None and heads.known:  # the recorder publishes the leader that headers show
@@ -209,9 +209,10 @@ class LeaderView:
             leader = heads.leader
             is_active = heads.heard_ns > record_now_ns(heads, time.monotonic_ns()) - _LEADER_SILENT_NS
         else:
-            nodes, leader, _, is_active = self._read_database(heads)
+            found, is_active = self._read_database(heads, group)
+            nodes, leader = set(found.nodes), found.leader
 
-        if nodes and self._watch.leader in self._names:  # triggers see messages before the recorder does
+        if nodes and not group and self._watch.leader in self._names:  # triggers see messages before the recorder
             leader = self._watch.leader
             is_active = True
         if not is_active or leader is None or leader not in self._names:
@@ -220,8 +221,8 @@ class LeaderView:
         followers = nodes.intersection(self._names) - {leader}
         return leader, tuple(sorted(followers))
 
-    def find_latest(self) -> tuple[str, int] | None:
-        """Return the latest leader, even a dead one, and its term. None if unknown, or if there are several groups.
+    def find_latest(self) -> tuple[str, int, str] | None:
+        """Return the latest leader of the busiest group, even a dead one, its term and its group. None if unknown.
 
         It waits for the recorder, which may not have seen an election that has just ended.
         """
@@ -229,28 +230,15 @@ class LeaderView:
         heads = read_heads(self._record.parent)
         leader = None
         if heads is not None and heads.known:  # headers are scanned at once, even if the decoding is behind
-            leader, term = heads.leader, heads.term
+            group, leader, term = "", heads.leader, heads.term
         elif is_current:
-            with contextlib.suppress(InputError):
-                _, leader, term, _ = self._read_database(heads)
-        return (leader, term) if leader is not None and leader in self._names else None
+            (group, leader, term, _, _), _ = self._read_database(heads)
+        return (leader, term, group) if leader is not None and leader in self._names else None
 
-    def _read_database(self, heads: Heads | None) -> tuple[set[str], str | None, int, bool]:
-        """Return the nodes, the leader, its term, and whether it sent a message recently."""
-        groups: dict[str, dict[str, Any]] = {}
-        nodes: set[str] = set()
-        leader = None
-        term = 0
-        is_active = False
+    def _read_database(self, heads: Heads | None, group: str = "") -> tuple[GroupLeader, bool]:
+        """Return the leader of a group, and whether it sent a message recently."""
         with contextlib.suppress(InputError, sqlite3.Error), open_messages(self._record) as database:
-            groups = cluster_now(database)
-            for group, state in groups.items():
-                nodes = set(state["nodes"])
-                leader = state["leader"]
-                after_ns = record_now_ns(heads, time.monotonic_ns(), database) - _LEADER_SILENT_NS
-                term = int(state["nodes"].get(leader, {}).get("term", 0))
-                is_active = leader is not None and leader_heard(database, group, leader, term, after_ns)
-
-        if len(groups) > 1:
-            raise InputError(f"there are {len(groups)} Raft groups, each with its own leader: name the nodes")
-        return nodes, leader, term, is_active
+            found = find_group_leader(database, group)
+            after_ns = record_now_ns(heads, time.monotonic_ns(), database) - _LEADER_SILENT_NS
+            return found, leader_heard(database, found.group, found.leader or "", found.term, after_ns)
+        return GroupLeader(group, None, 0, {}, []), False

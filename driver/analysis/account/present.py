@@ -41,6 +41,7 @@ class PresentNode(NamedTuple):
     commit: int
     match: int
     last_seen_ns: int | None  # of its messages
+    is_in_busiest_group: bool = True
 
 
 def read_present(folder: RunFolder) -> list[PresentNode]:
@@ -69,6 +70,7 @@ def read_present(folder: RunFolder) -> list[PresentNode]:
             commit=sample["commit"],
             match=sample["match"],
             last_seen_ns=last_seen_ns.get(name),
+            is_in_busiest_group=group == raft.group,
         )
         nodes.append(node)
     return nodes

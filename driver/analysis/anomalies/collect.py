@@ -62,6 +62,7 @@ _MAY_ANSWER_APPEND = """EXISTS (
 )"""
 """A response may have the index at which the follower's log ended before the append that it acknowledges."""
 _BEGINS_WITH_SNAPSHOT = "id IN (SELECT message FROM entries WHERE log_index = 1 AND operation = 'snapshot')"
+_GROUP_OF_VIOLATION = "SELECT min(grp) FROM violations WHERE sentence = ?"
 _ENTRY_OF = itemgetter("log_index", "term", "position")
 _OF_KEY = """(e.key IN (SELECT value FROM json_each(?4))
     OR (e.key IS NULL AND e.value IS NOT NULL AND instr(e.value, CAST(?3 AS BLOB))))"""
@@ -101,6 +102,12 @@ def collect(
     violation = violations[0] if violations else {}
     rule = violation.get("invariant")
     group, operations = _find_group(wire, involved[:MOST_OPERATIONS])
+    shard = ""
+    if wire is not None and "busiest_group" in read_meta(wire):
+        if violation:
+            group = RecordedGroup(wire, wire.execute(_GROUP_OF_VIOLATION, (violation["sentence"],)).fetchone()[0])
+        elif group is not None and any(operation.entries for operation in operations):
+            shard = group.name
 
     of_key = history.by_key().get(key, []) if key is not None else []
     witnesses = _read_witnesses(violation.get("witnesses", ()))
@@ -141,6 +148,7 @@ def collect(
         compacted_ns=find_first_message_ns(wire, HAS_COMPACTION),
         defragmented_ns=find_first_defragmentation_ns(log),
         snapshot_ns=find_first_message_ns(wire, "kind = 'MsgSnap'"),
+        shard=shard,
         scaled_up_ns=find_first_message_ns(wire, _BEGINS_WITH_SNAPSHOT),
     )
 

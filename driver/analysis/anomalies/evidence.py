@@ -210,6 +210,7 @@ class AnomalyEvidence:
     ``revocation`` ended the anomaly's lease too early. ``aborted`` is an earlier transaction with writes that failed at
     a read. ``compacted_ns`` and ``defragmented_ns`` are when the run's first compaction and defragmentation began,
     and ``snapshot_ns`` is when its first snapshot was sent. ``scaled_up_ns`` is when a log first began with a snapshot.
+    ``shard`` is the Raft group of ``key``, if there are many.
     """
 
     checker: str
@@ -243,6 +244,7 @@ class AnomalyEvidence:
     defragmented_ns: int = NEVER
     snapshot_ns: int = NEVER
     scaled_up_ns: int = NEVER
+    shard: str = ""
 
     @property
     def offender(self) -> str:

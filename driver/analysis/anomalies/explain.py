@@ -607,7 +607,7 @@ def explain(evidence: AnomalyEvidence, config: Mapping[str, Any] | None = None) 
     return Explanation(
         checker=evidence.checker,
         anomaly=evidence.sentence,
-        blame=cause or _describe_unknown_cause(evidence),
+        blame=(cause or _describe_unknown_cause(evidence)) + (f" (group {evidence.shard})" if evidence.shard else ""),
         has_cause=cause is not None,
         rule_only=cause == _describe_rule(evidence),
         messages=tuple(messages),

@@ -110,7 +110,7 @@ def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
     if message["context"] and (complete or "step" not in message):
         parts.append("context " + format_context(message["context"]))
     if message["group"]:
-        parts.append(message["group"])
+        parts.append(f"group {message['group']}")
     if message["verdict"]:
         parts.append(f"[{message['verdict']}]")
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from raftmon.driver.analysis.anomalies.collect import RecordedGroup
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.monitor.raft.database.contents import list_replicating_groups
-from raftmon.monitor.raft.database.query import Filter
+from raftmon.monitor.raft.database.query import Filter, select_messages
 from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
 from raftmon.setup.errors import InputError
 
@@ -90,6 +90,7 @@ def find_write(source: MessageSource, text: str, wanted: Filter, note: Callable[
         if (wanted.since_ns is None or write.time_ns >= wanted.since_ns)
         and (wanted.until_ns is None or write.time_ns <= wanted.until_ns)
         and wanted.term in (None, write.term)
+        and (wanted.where is None or _is_carried_by(source.connection, write, wanted.where))
     ]
     if not matches:
         raise InputError(
@@ -97,9 +98,15 @@ def find_write(source: MessageSource, text: str, wanted: Filter, note: Callable[
             "op:N of the history or op:slowest; --where 'entries > 0' lists the writes that were sent"
         )
     if len(matches) > 1:
-        advice = "select another one with KEY=VALUE, --since or --term"
+        advice = "select another one with KEY=VALUE, --since, --term or --where 'group = NAME'"
         note(f"this is the first of {len(matches):,} such writes; {advice}")
     return matches[0]
+
+
+def _is_carried_by(connection: sqlite3.Connection, write: LoggedWrite, where: str) -> bool:
+    """Whether the first message with a write meets a condition."""
+    at_its_time = Filter(where=where, since_ns=write.time_ns, until_ns=write.time_ns)
+    return any(row["id"] == write.message for row in select_messages(connection, at_its_time))
 
 
 def _find_candidates(source: MessageSource, text: str) -> list[LoggedWrite]:

@@ -19,7 +19,9 @@ from typing import NamedTuple
 from raftmon.adapters.base import Adapter, Definite, Indefinite
 from raftmon.adapters.capabilities import Leader, Leadership, capability
 from raftmon.adapters.hooks import hooks
-from raftmon.monitor.raft.database.query import cluster_now, leader_heard
+from raftmon.driver.run.cluster.group_choice import GROUP_CHOICE, GroupChoice
+from raftmon.monitor.raft.database.query import find_group_leader, leader_heard
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import Heads, read_heads, record_now_ns
 from raftmon.setup.errors import InputError
@@ -45,10 +47,12 @@ class _LeaderFields(NamedTuple):
 class LeaderSeen(_LeaderFields):
     """A leader, its term (0 if the system has none), and the source of this information: ``wire`` or ``status``.
 
-    ``group`` is the term's Raft group, if it is known. It is not one of the three fields, which faults unpack.
+    ``group`` is the term's Raft group, if it is known. ``groups`` is the number of groups. They are not among the three
+    fields, which faults unpack.
     """
 
     group = ""
+    groups = 1
 
 
 class WireRecord:
@@ -59,16 +63,16 @@ class WireRecord:
         self._clock_ns = clock_ns
         self._thread_local = threading.local()
 
-    def leader(self, since_ns: Mapping[str, int]) -> LeaderSeen | None:
-        """Return the leader of the only Raft group, if it sent a message within SILENT_NS and after ``since_ns[node]``.
+    def leader(self, since_ns: Mapping[str, int], group: str = "") -> LeaderSeen | None:
+        """Return the leader of a Raft group, if it sent a message within SILENT_NS and after ``since_ns[node]``.
 
         ``since_ns`` has the nodes that may lead, and when each was started (CLOCK_MONOTONIC). None if nothing was
-        decoded yet, or if the system has several groups.
+        decoded yet. The default is the busiest group. Raises InputError if there is no such group.
         """
         heads = read_heads(self._path.parent)
-        if heads is not None and heads.known:
+        if heads is not None and heads.known and not group:
             return self._leader_from_heads(heads, since_ns)
-        return self._leader_from_database(heads, since_ns)
+        return self._leader_from_database(heads, since_ns, group)
 
     def _leader_from_heads(self, heads: Heads, since_ns: Mapping[str, int]) -> LeaderSeen | None:
         """Return the leader by the scanned message headers, if it has sent one recently and since its own start."""
@@ -80,25 +84,22 @@ class WireRecord:
         is_active = heads.heard_ns > max(since_ns[leader], recorder_now_ns - SILENT_NS)
         return LeaderSeen(leader, heads.term, WIRE) if is_active else None
 
-    def _leader_from_database(self, heads: Heads | None, since_ns: Mapping[str, int]) -> LeaderSeen | None:
+    def _leader_from_database(self, heads: Heads | None, since_ns: Mapping[str, int], group: str) -> LeaderSeen | None:
         """Return the leader by the message database, if it has sent a message recently and since its own start.
 
-        ``since_ns`` has the start of each running node. The result is None if there are several Raft groups.
+        ``since_ns`` has the start of each running node.
         """
         try:
             connection = self._connection()
             if connection is None:
                 return None
-            groups = cluster_now(connection)
-            if len(groups) != 1:
+            chosen = group
+            group, leader, term, nodes, groups = find_group_leader(connection, chosen)
+            if chosen and chosen not in groups:
+                raise InputError(f"there is no Raft group {chosen} (named groups: {', '.join(groups) or 'none'})")
+            if leader is None or leader not in since_ns or nodes.get(leader, {}).get("role") != "leader":
                 return None
 
-            ((group, state),) = groups.items()
-            leader = state["leader"]
-            if leader not in since_ns or state["nodes"].get(leader, {}).get("role") != "leader":
-                return None
-
-            term = int(state["nodes"][leader]["term"])
             recorder_now_ns = record_now_ns(heads, self._clock_ns(), connection)
             after_ns = max(since_ns[leader], recorder_now_ns - SILENT_NS)
             is_active = leader_heard(connection, group, leader, term, after_ns)
@@ -107,6 +108,7 @@ class WireRecord:
 
         seen = LeaderSeen(leader, term, WIRE)
         seen.group = group
+        seen.groups = len(groups)
         return seen if is_active else None
 
     def _connection(self) -> sqlite3.Connection | None:
@@ -164,6 +166,7 @@ class LeaderFinder:
         self.topology = topology
         self.adapter = adapter
         self._say = say
+        self._record = record
         self._wire = WireRecord(record)
         self._started_ns: dict[str, int] = {}  # of nodes that were started again
         self._reported_error = False
@@ -190,11 +193,26 @@ class LeaderFinder:
         """
         alive = self.alive()
         statuses = self.statuses(timeout_s)
-        if hooks(self.adapter).leader_is_asked:
+        choice = GROUP_CHOICE.get(GroupChoice())
+        if hooks(self.adapter).leader_is_asked and not choice.group:
             return newest_leader(wire=None, statuses=statuses)
         # Read after the nodes' reports, because the recording lags. What a node sent before its restart does not count.
         started_ns = {node: self._started_ns.get(node, 0) for node in alive}
-        return newest_leader(self._wire.leader(started_ns), statuses)
+        wire = self._wire.leader(started_ns, choice.group)
+        if wire is not None and wire.groups > 1 and (choice.group or not statuses):
+            choice.found = f"leader of group {wire.group}: {wire.node}"
+            return wire
+        if choice.group:
+            return wire  # the nodes may report the leader of another group
+        return newest_leader(wire if wire is not None and wire.groups == 1 else None, statuses)
+
+    def find_busiest_group(self) -> str:
+        """Return the group that "the leader" refers to. Empty if there is only one, or if the adapter decides."""
+        with contextlib.suppress(InputError, sqlite3.Error), open_messages(self._record) as wire:
+            found = find_group_leader(wire, GROUP_CHOICE.get(GroupChoice()).group)
+            if len(found.groups) > 1 and capability(self.adapter, Leader) is None:
+                return found.group
+        return ""
 
     def statuses(self, timeout_s: float) -> dict[str, Leadership | None]:
         """Return each running node's report, or None if it did not respond. Empty without the capability Leader."""

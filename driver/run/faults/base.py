@@ -19,6 +19,7 @@ from raftmon.adapters.capabilities import Downgrade, Leader, Learners, Members, 
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.first_act import collect_acts, note_act
+from raftmon.driver.run.cluster.group_choice import choose_group
 from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.setup.errors import InputError
@@ -95,6 +96,9 @@ class Effect:
     at_sender: bool = False
 
 
+_RAFT_GROUP = "_raft_group"
+"""The attribute of a fault that has the option ``group``. Every fault that needs the leader takes that option."""
+
 Target = Cluster
 """A running cluster, as faults see it. Each fault runs on its own thread."""
 
@@ -132,13 +136,15 @@ def started(fault: Fault, target: Target, random: Random) -> Effect:
 
     The method ``start`` of a user's fault may also return text, or None. Raises TypeError for anything else.
     """
-    with collect_acts() as acts_ns:
+    with collect_acts() as acts_ns, choose_group(getattr(fault, _RAFT_GROUP, None)) as choice:
         effect: object = fault.start(target, random)
     first_act_ns = min(acts_ns, default=None)
     if effect is None or isinstance(effect, str):
         return Effect(effect or f"{fault.name} began", began_ns=first_act_ns)
     if not isinstance(effect, Effect):
         raise TypeError(f"start returned {type(effect).__name__}: return Effect(sentence, nodes), from raftmon.faults")
+    if choice.found:
+        effect = replace(effect, sentence=f"{effect.sentence.removesuffix(' (leader)')} ({choice.found})")
     return replace(effect, began_ns=effect.began_ns or first_act_ns, mechanisms=getattr(fault, "mechanisms", ()))
 
 
@@ -454,6 +460,10 @@ class FaultKind:
 
     def made(self, name: str, options: Mapping[str, str], nodes: tuple[str, ...]) -> Fault:
         """Return a new fault. Raises InputError if an option is unknown or its value is invalid."""
+        if "group" in options and "group" not in self.options and self.asks_for_leader(options):
+            fault = self.made(name, {option: value for option, value in options.items() if option != "group"}, nodes)
+            setattr(fault, _RAFT_GROUP, options["group"])
+            return fault
         for option in options:
             if option not in self.options:
                 known = ", ".join(self.options) or "none"

@@ -13,6 +13,7 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Inspect, Joinable, Leader, LocalRead
 from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks, why_not_survived
 from raftmon.driver.run import final_reads
+from raftmon.driver.run.cluster.group_choice import choose_group
 from raftmon.driver.run.faults.disks import NOTHING_LOST, describe_loss
 from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.testing.blocks import block
@@ -51,6 +52,7 @@ T = TypeVar("T")
 
 _REQUEST_S = 3.0
 _FOLLOWER_ATTEMPTS = 3
+_KEYS_TO_FIND_GROUPS = 12
 _SILENT_TIMEOUTS = 1.5
 
 
@@ -87,6 +89,21 @@ class TestRaft(SteeredNetwork):
     def leader(self) -> str:
         """The leader at the last ``settle``."""
         return self.nodes[0]
+
+    def choose_group_of_keys(self) -> contextlib.AbstractContextManager[object]:
+        """Let "the leader" be that of the Raft group with the test's keys. If there are several, it does not apply."""
+        groups = set()
+        if self.cluster.inner.find_busiest_group():
+            began_ns = self.now()
+            for _ in range(_KEYS_TO_FIND_GROUPS):
+                with contextlib.suppress(Definite, Indefinite):
+                    self.cluster.client(self.leader).write(self.new_key(), 0)
+            self.catch_up()
+            appends = self._log.select('MsgApp key has "key0"', began_ns)
+            groups = {append.group for append in appends or self._log.select("MsgApp entries > 0", began_ns)}
+        if len(groups) > 1:
+            not_applicable(f"the keys are spread over {len(groups)} Raft groups, and the test needs them in one")
+        return choose_group(min(groups, default=None))
 
     def settle(self) -> None:
         """Let all messages arrive until the running nodes have equal logs. Set ``nodes``, ``term`` and ``index``."""

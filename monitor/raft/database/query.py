@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from operator import itemgetter
-from typing import Any
+from typing import Any, NamedTuple
 
 import orjson
 
@@ -169,6 +169,26 @@ def cluster_now(connection: sqlite3.Connection) -> dict[str, dict[str, Any]]:
         group["leader"] = row["leader"]
         group["nodes"][row["node"]] = _state(row)
     return groups
+
+
+class GroupLeader(NamedTuple):
+    """A Raft group, its last known ``leader`` with its ``term``, its ``nodes``, and the names of all ``groups``."""
+
+    group: str
+    leader: str | None
+    term: int
+    nodes: dict[str, dict[str, Any]]
+    groups: list[str]
+
+
+def find_group_leader(connection: sqlite3.Connection, group: str = "") -> GroupLeader:
+    """Return the leader of the named group, or else of the busiest. This is what "the leader" means."""
+    groups = cluster_now(connection)
+    if not group:
+        group = busiest_group(connection) if len(groups) > 1 else next(iter(groups), "")
+    state = groups.get(group, {"leader": None, "nodes": {}})
+    term = int(state["nodes"].get(state["leader"], {}).get("term", 0))
+    return GroupLeader(group, state["leader"], term, state["nodes"], sort_numerically(groups))
 
 
 def leader_heard(connection: sqlite3.Connection, group: str, leader: str, term: int, after_ns: int) -> bool:
