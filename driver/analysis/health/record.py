@@ -87,6 +87,7 @@ class Diagnosis:
     clusters: list[list[str]] = field(default_factory=list)  # the members of each
     leaderships: list[InferredLeadership] = field(default_factory=list)  # only if no message is decoded
     incidents: list[Incident] = field(default_factory=list)
+    brief_headline: str = ""  # without the stock phrases; only for a cluster that raftmon ran
 
     def select_findings(self, *, with_repeats: bool = False) -> list[HealthFinding]:
         """Return the findings to show."""
@@ -121,19 +122,26 @@ class Diagnosis:
         return replace(self, findings=findings)
 
     def format_lines(self, *, with_repeats: bool = False, with_evidence: bool = False) -> list[str]:
-        """Return the condition, the incidents, the findings, the notes, what was examined, and what cannot be seen."""
-        lines = [self.headline] if self.headline else []
+        """Return the condition, the incidents, the findings, the notes, what was examined, and what cannot be seen.
+
+        For a run, the stock phrases and what was left out and examined come only ``with_evidence``.
+        """
+        is_brief = bool(self.brief_headline) and not with_evidence
+        lines = [self.brief_headline if is_brief else self.headline] if self.headline else []
         told = tell_incidents(self.incidents, _MOST_INCIDENTS)
         for text in map(Incident.format_evidence, self.incidents) if with_evidence else told:
             lines += ["", *text.split("\n")]
         findings = self.select_findings(with_repeats=with_repeats)
         for finding in findings:
             lines += ["", *finding.format_lines()]
-        if self.findings or self.incidents:
+
+        ending = []
+        if (repeats := len(self.findings) - len(findings)) and not is_brief:
+            ending.append(f"left out: {counted(repeats, 'finding')} of injected faults (`raftmon explain --findings`)")
+        ending += [f"note: {note}" for note in self.notes]
+        if self.examined and not is_brief:
+            ending.append(self.examined)
+        ending += [f"not visible: {limit}" for limit in self.unseen]
+        if ending and (self.findings or self.incidents):
             lines.append("")
-        if repeats := len(self.findings) - len(findings):
-            lines.append(f"left out: {counted(repeats, 'finding')} of injected faults (`raftmon explain --findings`)")
-        lines += [f"note: {note}" for note in self.notes]
-        if self.examined:
-            lines.append(self.examined)
-        return lines + [f"not visible: {limit}" for limit in self.unseen]
+        return lines + ending

@@ -51,6 +51,7 @@ def write_diagnosis(clusters: list[Assessment]) -> Diagnosis:
         zero_ns=traffic.zero_ns,
         condition=worst.condition,
         headline=headline,
+        brief_headline=write_headline(worst, repeats, is_brief=True) if traffic.run.is_own_cluster else "",
         notes=list(dict.fromkeys(notes)),
         members=[member for each in clusters for member in each.members],
         leader=traffic.last_leader and traffic.network.roster.names.shorten(traffic.last_leader),

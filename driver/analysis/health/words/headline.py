@@ -16,6 +16,7 @@ from raftmon.driver.analysis.health.words.quantities import format_delay, format
 from raftmon.driver.quantities import enumerate_nodes, enumerated
 
 _MOST_NAMED = 3
+_OVER = "It is over."
 _TLS_HIDES = "TLS hides lag, wrong clocks and most alarms"
 _OF_A_PATH = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cause.ONE_WAY_LOSS, Cause.MTU)
 _DOUBTS = {
@@ -30,8 +31,11 @@ _DOUBTS = {
 }
 
 
-def write_headline(assessment: Assessment, repeats: Collection[Trouble]) -> str:
-    """Return the first line for one cluster. Of the ``repeats``, it names only the faults."""
+def write_headline(assessment: Assessment, repeats: Collection[Trouble], *, is_brief: bool = False) -> str:
+    """Return the first line for one cluster. Of the ``repeats``, it names only the faults.
+
+    If it ``is_brief``, it leaves out what one expects of a run: that the trouble is over, and that a node leads.
+    """
     traffic = assessment.traffic
     injected = _name_injections(assessment)
     cause = f", after {injected}" if injected else ""
@@ -53,13 +57,15 @@ def write_headline(assessment: Assessment, repeats: Collection[Trouble]) -> str:
         return _describe_health(traffic)
 
     sentences = [f"{state}.", _describe_course(assessment)]
-    if traffic.last_leader:
+    if is_brief and _OVER in sentences:
+        sentences.remove(_OVER)
+    if traffic.last_leader and not is_brief:
         sentences.append(f"At the end, {_describe_leader(traffic)}.")
-    elif not assessment.lost_quorum:
+    if not traffic.last_leader and not assessment.lost_quorum:
         sentences.append(_describe_missing_leader(traffic))
     if not traffic.links:
         sentences.append(f"This may name the wrong member, because {WITHOUT_PACKETS}.")
-    if traffic.is_encrypted and not assessment.lost_quorum:
+    if traffic.is_encrypted and not assessment.lost_quorum and not is_brief:
         sentences.append(f"{_TLS_HIDES}.")
     return " ".join(filter(None, sentences))
 
@@ -128,7 +134,7 @@ def _describe_course(assessment: Assessment) -> str:
     own = [(each.member, each.cause) for each in troubles if not each.injections]
     if TroubleCourse.UNCERTAIN in courses.values() or len(set(own)) < len(own):
         return "It may not be over."
-    return "" if any(each.at_least for each in assessment.incidents) else "It is over."
+    return "" if any(each.at_least for each in assessment.incidents) else _OVER
 
 
 def _describe_leader(traffic: PeerTraffic) -> str:

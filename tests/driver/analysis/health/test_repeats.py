@@ -47,8 +47,10 @@ def test_every_view_leaves_the_repeats_out_and_has_what_they_add(ask, default_ru
         assert "n3 fell 185 entries behind." in text
         for repeat in ("answered no heartbeat", "kept starting elections", "n1 was down", "refuses connections"):
             assert repeat not in text
-    assert ask("explain").startswith("degraded: raftmon injected partial-partition and kill-leader. It is over.")
-    assert "left out: 3 findings" in ask("explain")
+    assert ask("explain").startswith("degraded: raftmon injected partial-partition and kill-leader.")
+    for phrase in ("It is over.", "At the end, n2 leads.", "left out: 3 findings", "examined: "):
+        assert phrase not in ask("explain")
+        assert phrase in ask("explain", "-v")
 
 
 def test_all_findings_remain_on_request_and_in_json(ask):
