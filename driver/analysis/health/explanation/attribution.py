@@ -43,6 +43,11 @@ def choose_causes(traffic: PeerTraffic, symptom: Symptom) -> SymptomCauses:
     if causes[0] is Cause.DEAD and _has_kept_running(traffic, symptom):
         causes = (Cause.UNREACHABLE, Cause.REFUSED)  # it closes all its connections when they time out
 
+    if causes[0].traits.is_slowness and select_injections(
+        traffic.run.injections, symptom.ends, *traffic.to_ns(symptom.period), (Mechanism.PAUSE,)
+    ):
+        causes = tuple(dict.fromkeys((Cause.SLOW_PROCESS, *causes)))  # a CPU limit delays the writes too
+
     reading = SymptomCauses(symptom, causes)
     is_guess = causes[0].traits.role is CauseRole.ROOT and causes[0] not in _NOT_IMITATED and not symptom.is_logged
     if not is_guess or not traffic.run.injections or find_injections(traffic, reading, symptom.ends, symptom.period):

@@ -21,8 +21,10 @@ from raftmon.driver.analysis.health.words.quantities import format_delay, format
 from raftmon.driver.analysis.health.words.wordings import WORDINGS
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import enumerate_nodes, enumerated
+from raftmon.setup.util.mechanisms import Mechanism
 
 _MOST_QUOTED_CHARS = 240  # the rules of a directed test take more. The timeline has their texts
+_INSIDE_NODES = (Mechanism.DISK, Mechanism.PAUSE)
 _SAY_MORE = (Cause.DEAD, Cause.MOVED)
 """Their own effect says more than that heartbeats went unanswered."""
 _NOT_EVIDENT = (Cause.NO_ENTRIES, Cause.ALARM, Cause.MTU, Cause.SNAPSHOT, Cause.TRANSFER)
@@ -175,6 +177,9 @@ def _explain(traffic: PeerTraffic, trouble: Trouble, fields: Mapping[str, object
         return f"raftmon injected {injected}.{result}", check if trouble.cause in _KEEP_ADVICE else ""
     if trouble.origin is TroubleOrigin.MACHINE:
         cause += f" The nodes share this machine, so {trouble.member} may only have waited for a CPU."
+        meanwhile = [fault for fault in run.injections if fault.overlaps(*traffic.to_ns(trouble.period))]
+        if inside := [fault for fault in meanwhile if fault.may_act(trouble.members, _INSIDE_NODES)]:
+            return cause, f"Repeat the run without what was in force there: {quote_injections(inside, 0)}."
         return cause, f"No fault of this run explains it. {advice.LESS_LOAD}"
     if trouble.cause is Cause.SLOW_MONITOR and run.overload:
         return f"{run.overload.words.sentence}. As a result, {cause}", f"To avoid that, {run.overload.words.advice}."
