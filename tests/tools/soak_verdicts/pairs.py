@@ -1,6 +1,7 @@
 """Checks causes by runs that differ in one thing. The history cannot tell a false cause, but a second run can.
 
-A seed draws one of four comparisons. Phases of under 0.5 s vary by chance, and are ignored.
+From 12000 on, a seed draws two faults from the registry (``registry_pairs``). A lower one draws a comparison that no
+pair of faults makes, such as one cut by five means. Phases of under 0.5 s vary by chance, and are ignored.
 """
 
 from __future__ import annotations
@@ -29,10 +30,12 @@ from tests.tools.soak_verdicts.checks.incidents import measure_unexplained_s
 from tests.tools.soak_verdicts.commands import call_in_fork, call_program
 from tests.tools.soak_verdicts.execution import find_folder, run_to_end
 from tests.tools.soak_verdicts.plans import Effect, Injection, Plan
+from tests.tools.soak_verdicts.registry_pairs import draw_pair, judge_pair
 from tests.tools.soak_verdicts.trial import Failure, Trial
 
 Row = dict[str, Any]
 LEAST_S = 0.5
+_FIRST_OF_REGISTRY = 12000
 _SEEN = "seen.json"
 _SHORT_MS, _LONG_MS = 1000, 4000  # etcd draws its timeout from one to two times the setting
 _OF_TIMERS = ("election-timeout", "failed-elections", "failover")  # a failed election is followed by another timeout
@@ -82,6 +85,12 @@ class Comparison(NamedTuple):
 
 def draw_comparison(seed: int) -> Comparison:
     """Return the comparison of a seed. Consecutive seeds have each kind in turn."""
+    if seed >= _FIRST_OF_REGISTRY:
+        pair = draw_pair(seed)
+        return Comparison(
+            {name: Side(plan) for name, plan in pair.plans.items()},
+            lambda seen: judge_pair(pair, {name: run.results["incidents"] for name, run in seen.items()}),
+        )
     random = Random(f"{seed}/pairs")
     options = ["--leader", "n1", "--nodes", random.choice("335"), "--rate", random.choice(("20", "40"))]
     if seed // 4 % 2:

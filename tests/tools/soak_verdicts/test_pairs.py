@@ -3,6 +3,7 @@
 import pytest
 
 from tests.tools.soak_verdicts.pairs import Seen, check_cuts, check_freeze, check_rules, check_timeouts
+from tests.tools.soak_verdicts.registry_pairs import draw_pair, judge_pair
 
 KILL = {"name": "kill-leader", "start_ns": 10 * 10**9}
 
@@ -62,3 +63,32 @@ def test_timeouts(kind, mistakes):
 def test_a_freeze(kind, findings, mistakes):
     frozen = see(None, (kind, 2, 8), findings=findings, freeze=2, thaw=8)
     assert len(list(check_freeze({"control": see(None), "frozen": frozen}))) == mistakes
+
+
+def test_ten_of_forty_pairs_are_on_other_systems_and_each_has_its_two_controls():
+    pairs = [draw_pair(seed) for seed in range(12200, 12240)]
+    assert sum(not pair.plans["both"].server.startswith("etcd") for pair in pairs) == 10
+    for both, first, second in (pair.plans.values() for pair in pairs):
+        assert (both.faults, both.rules, both.options) == (second.faults + first.faults, second.rules, second.options)
+
+
+def tell(ms, *causes):
+    """Return an incident of the cluster with a phase of equal length for each cause."""
+    phases = [{"ms": ms / len(causes), "text": "", "causes": [cause]} for cause in causes]
+    return [{"node": None, "ms": ms, "text": "", "causes": causes, "phases": phases}]
+
+
+@pytest.mark.parametrize(
+    ("both", "kinds"),
+    [
+        (tell(1600, "kill"), set()),
+        (tell(1600, "disk", "kill"), {"an outage is due to a decoy"}),
+        (tell(1600, "kill", "disk"), {"a decoy has a phase"}),
+        (tell(1600, "a crash"), {"a harmful fault is left out"}),
+        (tell(6000, "kill", "disk"), set()),
+        (tell(6000, "kill"), {"one of two causes is left out"}),
+    ],
+)
+def test_a_pair_from_the_registry(both, kinds):
+    pair = draw_pair(12000)._replace(first="kill", second="disk")
+    assert set(list_kinds(judge_pair(pair, {"both": both, "first": tell(1500, "kill"), "second": []}))) == kinds
