@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, TypeVar
 from raftmon.adapters.hooks import CRASH, POWER_CUT
 from raftmon.driver.checkers.availability.rule_windows import describe_rules, describe_window, in_force_ns
 from raftmon.driver.histories.operation import NEVER
+from raftmon.driver.histories.readers.timestamps import parse_duration
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.rule_owners import is_fault_rule, is_user_rule
 from raftmon.driver.storage.run_folder import RunFolder
@@ -30,6 +31,7 @@ from raftmon.setup.util.run_log import Halt, RunLog
 _LONGEST_START_NS = 500_000_000  # from a fault's first rule to its record
 _LONGEST_TITLE = 70
 _OF_A_DEAD_NODE = "dead-"  # these rules only silence its host
+_TOPOLOGY_OPTIONS = {"latency": "--link-latency", "loss": "--link-loss", "rate": "--topology"}  # by a rule's prefix
 _VERBS: dict[type, str] = {NodeKilled: "kill", NodeStopped: "stop", NodePaused: "pause"}
 
 
@@ -67,6 +69,8 @@ class ActedFault(NamedTuple):
     is_in_monitor: bool = False  # rules carry it out, so a pause of the rules interrupts it
     in_force: tuple[InForce, ...] | None = None  # None: from ``start_ns`` to ``stop_ns``
     kinds: frozenset[str] = frozenset()  # of the messages on which it acted; empty if unknown
+    wait_ns: int = 0  # how long a slow disk delays each call; 0 for other faults
+    verdict: str = ""  # of the receipt
 
     @property
     def periods(self) -> tuple[InForce, ...]:
@@ -136,7 +140,7 @@ def list_faults(results: StoredResults, log: RunLog, counters: StoredCounters) -
     steps = list(_list_logged_steps(log, counters))
     rules = []
     with DamageGuard("the rules"):
-        rules = list(_list_rules(counters, log))
+        rules = list(_list_rules(counters, log, (results.get("config") or {}).get("topology", "simple")))
         steps += [
             _read_window({**row, "name": "cut" if row["links"] else row["name"], "did": row["rule"]}, log)
             for row in counters.get("rule_windows") or ()
@@ -208,7 +212,16 @@ def _read_row(row: Mapping[str, Any]) -> ActedFault:
         mechanisms=frozenset(mechanisms),
         kinds=frozenset(row.get("hit_kinds", ())),
         delay_s=_read_delay_s(row["rule"]) if row.get("rule") else row.get("longest_delay_s"),
+        wait_ns=_read_wait_ns(row),
+        verdict=receipt.get("verdict", ""),
     )
+
+
+def _read_wait_ns(row: Mapping[str, Any]) -> int:
+    if row["name"] != "slow-disk" or "options" not in row:  # the row of a live run has no options
+        return 0
+    delay = row["options"].get("delay", "20ms")
+    return NEVER if delay == "forever" else parse_duration(delay) or 0
 
 
 def _read_window(window: Mapping[str, Any], log: RunLog) -> ActedFault:
@@ -249,11 +262,15 @@ def _read_delay_s(rule: str) -> float | None:
     return (action.ms + action.jitter_ms) / 1000 if isinstance(action, Delay) else None
 
 
-def _list_rules(counters: StoredCounters, log: RunLog) -> Iterator[ActedFault]:
+def _list_rules(counters: StoredCounters, log: RunLog, topology: str) -> Iterator[ActedFault]:
     for row in counters.get("rule_windows") or ():
         if not is_fault_rule(counters, row["name"]):
             rule = _read_window({**row, "name": f"rule {row['name']}", "did": describe_window(counters, row)}, log)
-            yield rule._replace(has_acted=bool(row["hits"]), is_setup=not is_user_rule(counters, row["name"]))
+            rule = rule._replace(has_acted=bool(row["hits"]), is_setup=not is_user_rule(counters, row["name"]))
+            if rule.is_setup and (option := _TOPOLOGY_OPTIONS.get(row["name"].partition("-")[0])):
+                option = option if topology == "simple" else "--topology"  # the user knows it by what they typed
+                rule = rule._replace(name=option, did=f"{option}: {row['rule']}")
+            yield rule
     for span in counters.get("rule_hits") or ():
         if is_user_rule(counters, span["name"]):
             yield _read_hits(span, log)
@@ -309,6 +326,7 @@ def _add_steps(fault: ActedFault, steps: list[ActedFault], row: Mapping[str, Any
         delay_s=max(delays_s) if delays_s and all(delays_s) else None,
         is_in_monitor=bool(steps) and all(step.is_in_monitor for step in steps),
         in_force=periods or None,
+        kinds=fault.kinds.union(*(step.kinds for step in steps)),
     )
 
 

@@ -162,6 +162,7 @@ def _describe(plan: ClusterPlan) -> dict[str, Any]:
         "promises": dict(declared.promises),
         "survives": list(declared.survives),
         "needs_majority": declared.needs_majority,
+        "election_timeout_s": traits_of(plan.adapter).election_timeout_s[1],
         "peers_talk": declared.peers_talk,
         "monotonic_ns": time.monotonic_ns(),
         "wall_ns": time.time_ns(),

@@ -22,6 +22,8 @@ from raftmon.setup.util.run_log import RunLog
 
 MOMENT_NS = 100_000_000
 """Bounds that are closer than this are stated as one time."""
+TRIPS_PER_CALL = 10
+"""Over links, in a healthy cluster. A follower's read takes six, and four more if it waits for the read before it."""
 _CLOCKS_NS = 1_000_000  # between the capture's times and those of the rules
 
 
@@ -285,6 +287,7 @@ class Account:
     members: Collection[str] = ()  # they are taken to vote unless the messages say who does
     freezes: Sequence[tuple[int, int]] = ()  # see ``list_freezes``
     capture: Path | None = None
+    election_timeout_s: float = 2.0  # the longest. This is etcd's, for a recording that states none
     has_gaps: bool = False
     """Whether the recording may lack messages, so that a silence in ``raft`` proves nothing."""
 
@@ -308,6 +311,11 @@ class Account:
                 has_vote.setdefault(change.node, change.role == "removed")
         nodes = {*(tenure.voters if tenure else self.members), *has_vote}
         return sorted(node for node in nodes if has_vote.get(node, True))
+
+    @cached_property
+    def latency_ns(self) -> int:
+        """The longest delay of a link in the topology."""
+        return round(max((fault.delay_s or 0 for fault in self.faults if fault.is_setup), default=0) * 1e9)
 
     @cached_property
     def member_changes(self) -> list[MemberChanged]:

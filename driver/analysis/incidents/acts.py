@@ -21,7 +21,9 @@ _ON_PACKETS: dict[RuleEffect, tuple[Mechanism, ...]] = {
 }
 _ON_MESSAGES = (Mechanism.MESSAGES,)
 _ON_LINKS = {Mechanism.LOSS, Mechanism.REJECT, Mechanism.DELAY, Mechanism.RATE, Mechanism.MESSAGES}
-_LASTING = {Mechanism.DISK, Mechanism.PAUSE, Mechanism.MAINTENANCE, *_ON_LINKS}  # the others act when they begin
+_INSIDE_NODES = {Mechanism.DISK, Mechanism.PAUSE}
+_LASTING = {Mechanism.MAINTENANCE, Mechanism.TRANSFER, *_INSIDE_NODES, *_ON_LINKS}  # the others act when they begin
+_HARMLESS_WAIT_NS = 10_000_000  # an ordinary disk can take as long
 _VERBS = {
     RuleEffect.DROP_PACKET: "dropped", RuleEffect.DROP: "dropped", RuleEffect.DELAY_PACKET: "delayed",
     RuleEffect.DELAY: "delayed", RuleEffect.HOLD: "held", RuleEffect.FORGE: "forged", RuleEffect.REPLAY: "replayed",
@@ -35,19 +37,36 @@ def list_acts(account: Account, packets: Packets) -> Iterator[Obstacle]:
     yield from _list_absent_members(account, packets)
 
     cut_index, holds = PeriodIndex(cuts), PeriodIndex(packets.holds or ())
+    usual_delay_ns = account.latency_ns + HARMLESS_NS
     for fault in account.faults:
-        is_brief = fault.delay_s is not None and fault.delay_s * 1e9 <= HARMLESS_NS
-        is_harmless = is_brief or fault.mechanisms == {Mechanism.DUPLICATE}
-        if not fault.has_acted or is_harmless or (fault.cuts and Mechanism.MEMBERS not in fault.mechanisms):
+        if _is_harmless(fault) or (_has_long_cuts(fault) and Mechanism.MEMBERS not in fault.mechanisms):
             continue
         is_on_links = fault.is_in_monitor or not fault.mechanisms.isdisjoint(_ON_LINKS)
+        if packets.holds is None or not is_on_links:
+            yield from _list_unmeasured(account, fault)
+            continue
         for period in fault.periods:
-            if packets.holds is None or not is_on_links:
-                yield from _list_unmeasured(fault, period)
-                continue
             for hold in holds.select(period.start_ns, period.stop_ns or NEVER):
-                if _may_have_made(fault, hold):
-                    yield from _trim_by_cuts(cut_index, _describe_hold(fault, period, hold), hold)
+                is_usual = hold.effect is RuleEffect.DELAY_PACKET and hold.longest_ns <= usual_delay_ns
+                if not is_usual and _may_have_made(fault, hold):
+                    for obstacle in _describe_hold(fault, period, hold):
+                        yield from _trim_by_cuts(cut_index, obstacle, hold)
+
+
+def _is_harmless(fault: ActedFault) -> bool:
+    """Whether a fault met nothing, or is too slight for an outage."""
+    if fault.delay_s is not None and (fault.is_setup or fault.delay_s * 1e9 <= HARMLESS_NS):
+        return True
+    if fault.verdict == "inconclusive" and not fault.cuts and not fault.mechanisms.isdisjoint(_INSIDE_NODES):
+        return True
+    return not fault.has_acted or 0 < fault.wait_ns <= _HARMLESS_WAIT_NS or fault.mechanisms == {Mechanism.DUPLICATE}
+
+
+def _has_long_cuts(fault: ActedFault) -> bool:
+    """Whether a fault halts nodes or cuts links. A series of short pauses, as in a CPU limit, only slows a node."""
+    if fault.mechanisms == {Mechanism.PAUSE} and len(fault.cuts) > len(fault.nodes):
+        return any((cut.stop_ns or NEVER) - cut.start_ns >= SEVERE_NS for cut in fault.cuts)
+    return bool(fault.cuts)
 
 
 def _cite_period(fault: ActedFault, start_ns: int, stop_ns: int | None) -> tuple[TimedFact, TimedFact]:
@@ -64,7 +83,7 @@ def _list_cuts(account: Account) -> Iterator[Obstacle]:
             cause = f"a crash of {halt.node}"
             yield Obstacle(PhaseKind.FAULT, *signals[ends, halt.stop_ns], cause, (cause,), ends)
 
-    for fault in (each for each in account.faults if each.has_acted):
+    for fault in (fault for fault in account.faults if fault.has_acted and _has_long_cuts(fault)):
         for cut in fault.cuts:
             began, ended = _cite_period(fault, cut.start_ns, cut.stop_ns)
             signal, end = signals.get((cut.ends, cut.stop_ns), (began, ended))
@@ -100,14 +119,26 @@ def _list_absent_members(account: Account, packets: Packets) -> Iterator[Obstacl
             )
 
 
-def _list_unmeasured(fault: ActedFault, period: InForce) -> Iterator[Obstacle]:
+def _list_unmeasured(account: Account, fault: ActedFault) -> Iterator[Obstacle]:
     """Yield an obstacle per node or link of a fault whose single delays are not recorded, such as a slow disk."""
     is_lasting = not fault.mechanisms or not fault.mechanisms.isdisjoint(_LASTING)
-    begin, end = _cite_period(fault, *period)
-    end = end if is_lasting else begin
-    places = [link.split("->") for link in sorted(fault.links)] or [[node] for node in sorted(fault.nodes)] or [[]]
-    for ends in map(frozenset, places):
-        yield Obstacle(PhaseKind.FAULT, begin, end, f"during {fault.name}", (fault.name,), ends, Strength.UNMEASURED)
+    wait_ns = None if fault.mechanisms.isdisjoint(_INSIDE_NODES) else fault.wait_ns
+    for period in fault.periods:
+        begin, end = _cite_period(fault, *period)
+        length_ns = end.time_ns - begin.time_ns
+        if Mechanism.MAINTENANCE in fault.mechanisms and length_ns <= HARMLESS_NS:
+            continue
+        strength = Strength.UNMEASURED
+        if 0 < fault.wait_ns <= HARMLESS_NS or not fault.nodes:
+            strength = Strength.UNLIKELY
+        elif fault.wait_ns >= SEVERE_NS or (Mechanism.TRANSFER in fault.mechanisms and length_ns >= SEVERE_NS):
+            strength = Strength.HOLDS_UP  # a leader takes no writes while it hands over
+
+        end = end if is_lasting else begin
+        nodes = sorted(fault.nodes) or account.list_voters(end.time_ns)
+        for place in [link.split("->") for link in sorted(fault.links)] or [[node] for node in nodes]:
+            text = f"during {fault.name}"
+            yield Obstacle(PhaseKind.FAULT, begin, end, text, (fault.name,), frozenset(place), strength, (), wait_ns)
 
 
 def _may_have_made(fault: ActedFault, hold: LinkHold) -> bool:
@@ -134,8 +165,8 @@ def _trim_by_cuts(cuts: PeriodIndex[Obstacle], obstacle: Obstacle, hold: LinkHol
         yield obstacle
 
 
-def _describe_hold(fault: ActedFault, period: InForce, hold: LinkHold) -> Obstacle:
-    """Return the part of a hold in which its fault was in force."""
+def _describe_hold(fault: ActedFault, period: InForce, hold: LinkHold) -> Iterator[Obstacle]:
+    """Yield the part of a hold in which its fault was in force."""
     verb = _VERBS.get(hold.effect, "changed")
     what = f"{fault.name} {verb} {hold.kind or 'a packet'} on {hold.link}"
     begin = TimedFact(hold.start_ns, what, hold.packet)
@@ -148,7 +179,7 @@ def _describe_hold(fault: ActedFault, period: InForce, hold: LinkHold) -> Obstac
         )
     # A hold may begin with the acts of another rule, before this one's first hit.
     began, ended = _cite_period(fault, max(period.start_ns, fault.start_ns), period.stop_ns)
-    if ended.time_ns <= max(hold.stop_ns, end.time_ns) or hold.effect is RuleEffect.HOLD:
+    if ended.time_ns <= max(hold.stop_ns, end.time_ns):
         end = ended
 
     wait_ns = (fault.delay_s or 0) * 1e9 or hold.longest_ns or SEVERE_NS  # a lost message never arrives
@@ -157,4 +188,6 @@ def _describe_hold(fault: ActedFault, period: InForce, hold: LinkHold) -> Obstac
         strength = Strength.BLOCKS
     text = f"{fault.name} {verb} {hold.kind or 'packets'}"
     ends = frozenset(hold.link.split("->"))
-    return Obstacle(PhaseKind.FAULT, max(begin, began), end, text, (fault.name,), ends, strength)
+    yield Obstacle(PhaseKind.FAULT, max(begin, began), end, text, (fault.name,), ends, strength)
+    if hold.effect is RuleEffect.HOLD:  # the protocol may wait for the held messages, or may have sent new ones
+        yield Obstacle(PhaseKind.FAULT, end, ended, text, (fault.name,), ends, Strength.UNMEASURED)

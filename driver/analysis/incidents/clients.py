@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from raftmon.driver.analysis.account.record import Account
-from raftmon.driver.analysis.incidents.obstacles import Obstacle, Strength, TimedFact
+from raftmon.driver.analysis.incidents.obstacles import WHOLE_CLUSTER, Obstacle, Strength, TimedFact
 from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.checkers.availability.checker import only_reads
 from raftmon.driver.histories.functions import STORING
@@ -42,7 +42,9 @@ def read_waiting(account: Account, requests: Requests, outage: Outage) -> Waitin
     rows = requests.select_calls(start_ns, stop_ns)
     asked = {requests.find_node(row) for row in rows.tolist()}
     first = requests.find_node(rows[0]) if len(rows) else None
-    begin = TimedFact(start_ns, f"a client asked {first or 'the cluster'}, and got no answer in time")
+    error = requests.find_error(rows[0]) if len(rows) else ""
+    outcome = f"was refused: {error}" if error else "got no answer in time"
+    begin = TimedFact(start_ns, f"a client asked {first or 'the cluster'}, and {outcome}")
     last = requests.find_answering_node(stop_ns)
     end = TimedFact(stop_ns, "the clients stopped" if outage.at_least else f"{last or 'a node'} answered a client")
 
@@ -58,35 +60,38 @@ def _list_pauses(account: Account, requests: Requests, begin: TimedFact, end: Ti
         who = "the whole run" if is_freeze else "raftmon's clients"
         facts = TimedFact(stall.start_ns, f"{who} stopped running"), TimedFact(stall.stop_ns, f"{who} ran again")
         strength = Strength.FREEZES if is_freeze else Strength.BLOCKS
-        yield Obstacle(PhaseKind.CLIENTS_STALLED, *facts, f"{who} stood still", strength=strength)
+        yield Obstacle(PhaseKind.CLIENTS_STALLED, *facts, f"{who} stood still", (), WHOLE_CLUSTER, strength)
 
     if pause := requests.find_last_pause(begin.time_ns, end.time_ns):
         last_call = TimedFact(pause.start_ns, "the last call in vain began")
         last_end = TimedFact(pause.idle_ns, "the last call in vain ended")
         text = f"the clients waiting for earlier requests, with a timeout of {requests.timeout_ns / 1e9:g} s"
         if not requests.has_only_errors(begin.time_ns - requests.timeout_ns, end.time_ns):
-            yield Obstacle(PhaseKind.CLIENT_TIMEOUT, last_call, last_end, text, strength=Strength.SLOWS)
+            yield Obstacle(PhaseKind.CLIENT_TIMEOUT, last_call, last_end, text, (), WHOLE_CLUSTER, Strength.SLOWS)
         last_ns = int(requests.call_ns[max(int(requests.call_ns.searchsorted(pause.stop_ns)) - 1, 0)])  # of any node
         idle = max(last_end, TimedFact(min(last_ns, pause.stop_ns), "a client asked another node"))
         asking = TimedFact(pause.stop_ns, "a client asked again")
-        yield Obstacle(PhaseKind.CLIENTS_IDLE, idle, asking, "no client asked", strength=Strength.SLOWS)
+        yield Obstacle(PhaseKind.CLIENTS_IDLE, idle, asking, "no client asked", (), WHOLE_CLUSTER, Strength.SLOWS)
 
 
 def _list_errors(requests: Requests, start_ns: int, stop_ns: int) -> Iterator[Obstacle]:
-    """Yield an obstacle for each series of calls that failed with the same error before their timeout."""
+    """Yield an obstacle for each series of calls that one node failed with the same error before their timeout."""
     runs = []  # the first and the last call of each
-    newest: dict[str, list[int]] = {}
+    newest: dict[tuple[str | None, str], list[int]] = {}
+    examples: dict[str, str] = {}  # so that the same error of several nodes is told once
     for position in sorted(requests.select_calls(start_ns, stop_ns).tolist(), key=requests.find_end_ns):
         if error := _generalize(requests.find_error(position)):
-            run = newest.get(error)
+            examples.setdefault(error, requests.find_error(position))
+            run = newest.get((requests.find_node(position), error))
             if not run or requests.find_end_ns(position) - requests.find_end_ns(run[-1]) > requests.timeout_ns:
-                newest[error] = run = [position, position]
+                newest[requests.find_node(position), error] = run = [position, position]
                 runs.append(run)
             run[-1] = position
     for first, last in runs:
-        text = f"calls ended with: {requests.find_error(first)}"
+        text = f"calls ended with: {examples[_generalize(requests.find_error(first))]}"
         facts = _cite_error(requests, first), _cite_error(requests, last)
-        yield Obstacle(PhaseKind.ERRORS, *facts, text, strength=Strength.SLOWS)
+        node = requests.find_node(first)
+        yield Obstacle(PhaseKind.ERRORS, *facts, text, (), frozenset([node]) if node else WHOLE_CLUSTER, Strength.SLOWS)
 
 
 def _cite_error(requests: Requests, row: int) -> TimedFact:
@@ -131,7 +136,7 @@ def find_refused_writes(requests: Requests, zero_ns: int) -> Iterator[tuple[Outa
             start_s, end_s = (round((each.time_ns - zero_ns) / 1e9, 4) for each in (begin, end))
             text = f"{len(refused):,} writes ended with: {requests.find_error(refused[0])}"
             outage = Outage(None, start_s, end_s, bool(at_least), of_writes=True)
-            yield outage, Obstacle(PhaseKind.ERRORS, begin, end, text)
+            yield outage, Obstacle(PhaseKind.ERRORS, begin, end, text, (), WHOLE_CLUSTER)
 
 
 def _select_refusals(

@@ -6,9 +6,12 @@ import itertools
 from collections.abc import Iterator, Sequence
 
 from raftmon.driver.analysis.account.bursts import RESPONSES, Burst, select_between, walk_back, walk_forward
-from raftmon.driver.analysis.account.record import MOMENT_NS, Account, DatedElection, Reason, Tenure
+from raftmon.driver.analysis.account.overlaps import QUERY_NS
+from raftmon.driver.analysis.account.record import MOMENT_NS, Account, DatedElection, Packets, Reason, Tenure
 from raftmon.driver.analysis.incidents.obstacles import (
     NO_END,
+    OUTAGE_NS,
+    WHOLE_CLUSTER,
     Obstacle,
     PeriodIndex,
     Strength,
@@ -21,15 +24,18 @@ from raftmon.driver.analysis.incidents.obstacles import (
 from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.analysis.incidents.recovery import cite_victory
 from raftmon.driver.histories.operation import NEVER
-from raftmon.driver.histories.outages import OUTAGE_MS
-from raftmon.driver.quantities import counted, enumerate_nodes
+from raftmon.driver.quantities import counted, enumerate_nodes, enumerated
+from raftmon.setup.util.events import Status
 from raftmon.setup.util.mechanisms import Mechanism
 
 _CAMPAIGNS = ("MsgPreVote", "MsgVote")
 _VOTES = ("MsgPreVoteResp", "MsgVoteResp")
+# A candidate and a voter each write and sync, and these four waits must fit into the shortest election timeout,
+# which is usually half of the longest.
+_WAITS_PER_TIMEOUT = 8
 
 
-def list_failovers(account: Account, acts: PeriodIndex[Obstacle]) -> Iterator[Obstacle]:
+def list_failovers(account: Account, packets: Packets, acts: PeriodIndex[Obstacle]) -> Iterator[Obstacle]:
     """Yield the parts of each time from a leader's last majority to the first commit of the next.
 
     ``acts`` has what faults and rules did, and the backoffs after them.
@@ -38,7 +44,9 @@ def list_failovers(account: Account, acts: PeriodIndex[Obstacle]) -> Iterator[Ob
     victories = {(each.victory.node, each.victory.latest_ns): each for each in raft.elections if each.victory}
     for old, new in itertools.zip_longest(raft.tenures, raft.tenures[1:]):
         if old.stop_ns < NEVER:
-            yield from _Failover(account, acts, old, new, new and victories.get((new.node, new.start_ns))).divide()
+            yield from _Failover(account, acts, old, new, new and victories.get((new.node, new.start_ns))).divide(
+                packets
+            )
 
 
 class _Failover:
@@ -58,7 +66,7 @@ class _Failover:
         self._old, self._new, self._election = old, new, election
         self._is_transfer = election is not None and election.candidacy.reason is Reason.TRANSFER
 
-    def divide(self) -> Iterator[Obstacle]:
+    def divide(self, packets: Packets) -> Iterator[Obstacle]:
         """Yield its phases."""
         old, new = self._old, self._new
         lost = TimedFact(old.stop_ns, f"{old.node} last had a majority")
@@ -72,19 +80,21 @@ class _Failover:
         timeout = cite(campaigns[0]) if campaigns else won
         loss, culprits = self._explain_loss(timeout.time_ns)
         causes, grounds = list_causes(culprits), tuple(each.begin for each in culprits)
+        whole = Obstacle(PhaseKind.FAILOVER, lost, led, "", causes, WHOLE_CLUSTER, grounds=grounds)
 
         if not self._election and (new or not self._raft.elections):
-            yield Obstacle(PhaseKind.FAILOVER, lost, led, self._describe_unseen_election(), causes, grounds=grounds)
+            yield from self._divide_unseen(whole, packets)
             return
         if not self._is_transfer:
             silence = min(max([lost, *self._list_last_contacts(timeout.time_ns, culprits)]), timeout)
-            yield Obstacle(PhaseKind.NO_MAJORITY, lost, silence, "no leader heard a majority", causes, grounds=grounds)
+            yield whole._replace(kind=PhaseKind.NO_MAJORITY, end=silence, text="no leader heard a majority")
             was_deposed = old.end is not None and old.end.latest_ns < timeout.time_ns - MOMENT_NS
             text = f"the election timeout{loss if was_deposed else ''}"
-            yield Obstacle(PhaseKind.ELECTION_TIMEOUT, silence, timeout, text, causes, grounds=grounds)
+            yield whole._replace(kind=PhaseKind.ELECTION_TIMEOUT, begin=silence, end=timeout, text=text)
         if campaigns:
-            is_sudden = timeout.time_ns - old.stop_ns < OUTAGE_MS * 1e6  # the clients may not notice the timeout
-            yield self._explain_failures(campaigns, won, causes, loss if is_sudden else "")
+            is_sudden = timeout.time_ns - old.stop_ns < OUTAGE_NS  # the clients may not notice the timeout
+            failures = self._explain_failures(campaigns, won, causes, loss if is_sudden else "")
+            yield self._add_slow_voters(failures, sorted({campaign.source for campaign in campaigns}))
         if new:
             text = f"the {'handover to' if self._is_transfer else 'election of'} {new.node} in term {new.term}"
             end = led
@@ -92,18 +102,67 @@ class _Failover:
                 text += ", and its first commit"
                 end = TimedFact(commit_ns, f"{new.node} announced its first commit")
             begin = lost if self._is_transfer else won
-            yield Obstacle(PhaseKind.ELECTION, begin, led, text, causes, grounds=(won,))
-            yield Obstacle(PhaseKind.ELECTION, led, end, text, causes, strength=Strength.HOLDS_UP)
+            election = Obstacle(PhaseKind.ELECTION, begin, end, text, causes, WHOLE_CLUSTER, grounds=(won,))
+            election = self._add_slow_voters(election, [new.node])
+            yield election._replace(end=led)
+            yield election._replace(begin=led, strength=Strength.HOLDS_UP)
 
-    def _describe_unseen_election(self) -> str:
+    def _divide_unseen(self, whole: Obstacle, packets: Packets) -> Iterator[Obstacle]:
+        """Yield a failover whose election no message shows. Only its part after the timeout can wait for a voter."""
+        noticed = self._find_notice(whole, packets)
+        shortest_ns = round(self._account.election_timeout_s * 1e9 / 2)
+        due = noticed or TimedFact(whole.start_ns + shortest_ns, "the shortest election timeout was over")
+        rest = whole._replace(begin=due, text=self._describe_unseen_election(has_timeout=False))
+        slowed = self._add_slow_voters(rest, [self._new and self._new.node])
+        if noticed or slowed != rest:
+            text = f"until the followers {'noticed' if noticed else 'could notice'} the loss of {self._old.node}"
+            yield from (whole._replace(end=due, text=text), slowed)
+        else:
+            yield whole._replace(text=self._describe_unseen_election(has_timeout=True))
+
+    def _find_notice(self, whole: Obstacle, packets: Packets) -> TimedFact | None:
+        """Return when a follower ceased to report its role, and dialled its peers, as ZooKeeper's do to elect."""
+        for status in self._account.log.select(Status):
+            if status.role != "silent" or status.node == self._old.node or status.time_ns < whole.start_ns:
+                continue
+            for contact in packets.contacts.get(status.node, ()):
+                is_meanwhile = whole.start_ns < contact.time_ns < whole.stop_ns
+                if is_meanwhile and not contact.is_answer and abs(contact.time_ns - status.time_ns) < QUERY_NS:
+                    return TimedFact(contact.time_ns, f"{status.node} gave up its role, and dialled", contact.packet)
+        return None
+
+    def _add_slow_voters(self, phase: Obstacle, candidates: Sequence[str | None]) -> Obstacle:
+        """Add the faults inside nodes, such as a slow disk, that a candidate could not avoid during a phase.
+
+        They leave no message. One is a cause if its waits are known to be comparable to the election timeout. If its
+        waits are not known, the text only says that it was in force.
+        """
+        least_ns = self._account.election_timeout_s * 1e9 / _WAITS_PER_TIMEOUT
+        slow = []
+        for act in self._acts.select(phase.start_ns, phase.stop_ns):
+            shared_ns = min(act.stop_ns, phase.stop_ns) - max(act.start_ns, phase.start_ns)
+            if act.wait_ns is not None and not 0 < act.wait_ns < least_ns and shared_ns >= OUTAGE_NS:
+                slow.append(act)
+        obstacles = [*self._select_blocks(phase.start_ns, phase.start_ns), *slow]
+        voters = self._account.list_voters(phase.start_ns)
+        culprits = [culprit for node in candidates for culprit in find_culprits(obstacles, None, node, voters)]
+        needed = [act for act in slow if act in culprits]
+
+        if names := list_causes(act for act in needed if act.wait_ns):
+            return phase._replace(text=f"{phase.text}, under {enumerated(names)}", causes=(*phase.causes, *names))
+        if names := list_causes(act for act in needed if act.causes != phase.causes):
+            return phase._replace(text=f"{phase.text}, with {enumerated(names)} in force")
+        return phase
+
+    def _describe_unseen_election(self, *, has_timeout: bool) -> str:
         old, new = self._old, self._new
         if new is None:
             return f"no leader was seen after {old.node}"
         text = f"the failover from {old.node} to {new.node}"
         if new.node == old.node:
             text = f"no leader, until {old.node} led again"
-        is_reported = not self._raft.bursts and 0 < old.term < new.term
-        if is_reported and new.start_ns - old.stop_ns >= OUTAGE_MS * 1e6:  # a handover takes only a moment
+        is_reported = has_timeout and not self._raft.bursts and 0 < old.term < new.term
+        if is_reported and new.start_ns - old.stop_ns >= OUTAGE_NS:  # a handover takes only a moment
             text += f": the election timeout and the election of term {new.term}"
         return text
 
@@ -144,7 +203,7 @@ class _Failover:
         old = self._old
         until_ns = min(until_ns, old.end.latest_ns if old.end else NEVER)
         if not self._raft.bursts:  # no campaign shows by when it had lost, and a later fault cannot be why
-            until_ns = min(until_ns, old.stop_ns + round(OUTAGE_MS * 1e6))
+            until_ns = min(until_ns, old.stop_ns + OUTAGE_NS)
         if self._is_transfer and (movers := self._account.list_in_force(Mechanism.TRANSFER, old.stop_ns, until_ns)):
             names = {each.name for each in movers}
             earlier = self._acts.select(movers[0].start_ns, until_ns)
@@ -193,7 +252,9 @@ class _Failover:
             text += f": {'; '.join(dict.fromkeys(text_by_fact.values()))}"
         grounds = tuple(text_by_fact)
         causes += list_causes(reasons)
-        return Obstacle(PhaseKind.FAILED_ELECTIONS, cite(campaigns[0]), won, text, causes, grounds=grounds)
+        return Obstacle(
+            PhaseKind.FAILED_ELECTIONS, cite(campaigns[0]), won, text, causes, WHOLE_CLUSTER, grounds=grounds
+        )
 
     def _explain_defeat(self, campaign: Burst, until_ns: int) -> list[Obstacle]:
         """Return the earliest setbacks that together cost a candidate its majority. Empty if they do not suffice."""
@@ -214,7 +275,7 @@ class _Failover:
         candidate = campaign.source
         over = TimedFact(until_ns, "the round was over")
         for act in self._acts.select(campaign.seen_ns, until_ns):
-            if act.strength is Strength.HOLDS_UP:
+            if act.strength is Strength.HOLDS_UP and act.wait_ns is None:  # see ``_add_slow_voters``
                 yield act._replace(end=over)
             elif act.strength is Strength.BLOCKS and act.start_ns > campaign.seen_ns:
                 whose = "its" if act.ends == {candidate} else "the"

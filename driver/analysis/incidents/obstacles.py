@@ -12,6 +12,11 @@ from raftmon.driver.analysis.account.bursts import Burst
 from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.analysis.messages.links import LinkHold
 from raftmon.driver.histories.operation import NEVER
+from raftmon.driver.histories.outages import OUTAGE_MS
+
+OUTAGE_NS = round(OUTAGE_MS * 1e6)
+WHOLE_CLUSTER: frozenset[str] = frozenset()
+"""The place of an obstacle that no client can avoid, such as an election. It lies within every other place."""
 
 
 class TimedFact(NamedTuple):
@@ -39,12 +44,13 @@ class Strength(IntEnum):
     HOLDS_UP = auto()  # some may wait as long as an outage lasts
     SLOWS = auto()
     UNMEASURED = auto()  # a fault acted on a node, and nothing shows for how long the node waited
+    UNLIKELY = auto()  # as UNMEASURED, and its waits are short, or not even its place is known
 
 
 class Obstacle(NamedTuple):
     """A time in which a node or a link could not serve, such as a cut, a restart or an election.
 
-    ``ends`` says where: at one node, between the two ends of a link, or everywhere if it is empty. ``causes`` names the
+    ``ends`` says where: at one node, between the two ends of a link, or in the ``WHOLE_CLUSTER``. ``causes`` names the
     faults or rules that led to it.
     """
 
@@ -52,10 +58,16 @@ class Obstacle(NamedTuple):
     begin: TimedFact
     end: TimedFact
     text: str
-    causes: tuple[str, ...] = ()
-    ends: frozenset[str] = frozenset()
+    causes: tuple[str, ...]
+    ends: frozenset[str]
     strength: Strength = Strength.BLOCKS
     grounds: tuple[TimedFact, ...] = ()  # further facts, on which ``text`` and ``causes`` rest
+    wait_ns: int | None = None  # for a fault inside a node: how long it delays each step, or 0 if that is not known
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether it may have been harmless."""
+        return self.strength >= Strength.UNMEASURED
 
     @property
     def start_ns(self) -> int:

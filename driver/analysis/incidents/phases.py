@@ -1,7 +1,16 @@
 """Divides an outage into phases that add up to its length.
 
-``_divide`` cuts the outage wherever an obstacle begins or ends. ``_explain_moment`` names each part: *no quorum* if
-faults leave no majority, else the first kind in ``_ORDER`` that stops the service. Equal neighbours become one phase.
+Suppose that the leader n1 is killed, and the cluster serves nobody for 1.2 s. Three obstacles lie in that time: n1 is
+down, the election timeout runs, and n2 is elected. ``Investigation.explain`` takes four steps:
+
+1. It cuts the outage into *parts* wherever an obstacle begins or ends, so that nothing changes within a part.
+2. It gives each part the first obstacle of ``_PRECEDENCE`` that stops the service. One dead node of three does not, so
+   the parts are "the election timeout" and "the election of n2". Both have the kill as their cause.
+3. It decides which *suspects* to blame. A suspect is a fault whose effect is not recorded, such as a CPU limit. It may
+   have been harmless, so it is blamed only for time that the other obstacles leave without a cause.
+4. It joins equal neighbours, and writes each remaining part as a phase.
+
+A part is an ``Obstacle`` too: the deciding one, cut to the part's length.
 """
 
 from __future__ import annotations
@@ -11,11 +20,13 @@ import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 
 from raftmon.driver.analysis.account.bursts import select_between
-from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets
+from raftmon.driver.analysis.account.record import MOMENT_NS, TRIPS_PER_CALL, Account, Packets
 from raftmon.driver.analysis.incidents.acts import list_acts
 from raftmon.driver.analysis.incidents.clients import Waiting
 from raftmon.driver.analysis.incidents.failovers import list_failovers
 from raftmon.driver.analysis.incidents.obstacles import (
+    OUTAGE_NS,
+    WHOLE_CLUSTER,
     Obstacle,
     PeriodIndex,
     Strength,
@@ -27,11 +38,10 @@ from raftmon.driver.analysis.incidents.obstacles import (
 from raftmon.driver.analysis.incidents.record import Evidence, Incident, Phase, PhaseKind
 from raftmon.driver.analysis.incidents.recovery import cite_victory, list_recoveries
 from raftmon.driver.histories.outage import Outage
-from raftmon.driver.histories.outages import OUTAGE_MS
 from raftmon.driver.quantities import enumerated
 from raftmon.setup.util.numeric_order import sort_numerically
 
-_ORDER = {
+_PRECEDENCE = {
     Strength.FREEZES: (PhaseKind.CLIENTS_STALLED,),
     Strength.BLOCKS: (
         PhaseKind.FAULT, PhaseKind.BACKOFF, PhaseKind.RESTART, PhaseKind.NO_MAJORITY, PhaseKind.ELECTION_TIMEOUT,
@@ -43,11 +53,9 @@ _ORDER = {
     Strength.SLOWS: (
         PhaseKind.CLIENT_TIMEOUT, PhaseKind.CLIENTS_IDLE, PhaseKind.RESTART, PhaseKind.ERRORS, PhaseKind.FAULT,
     ),
-    Strength.UNMEASURED: (PhaseKind.FAULT,),
 }  # fmt: skip
-"""The first that applies names the phase."""
+"""If several obstacles stop the service at once, the first names the phase. docs/reference/incidents.md has it too."""
 _NEED_A_LEADER = (PhaseKind.CATCH_UP, PhaseKind.RECONNECTION)
-_OUTAGE_NS = round(OUTAGE_MS * 1e6)
 _MOST_GROUNDS = 6
 _MOST_REPEATED = """
     SELECT COUNT(*) FROM messages WHERE time_ns BETWEEN ? AND ? AND +target = ? AND +grp = ?
@@ -61,10 +69,12 @@ class Investigation:
     def __init__(self, account: Account, packets: Packets, wire: sqlite3.Connection | None) -> None:
         self._account = account
         self._wire = wire
+        self._healthy_call_ns = TRIPS_PER_CALL * account.latency_ns
         acts = list(list_acts(account, packets))
         recoveries = list(list_recoveries(account, packets, acts))
-        self._acts = PeriodIndex([*acts, *(each for each in recoveries if each.kind is PhaseKind.BACKOFF)])
-        self._obstacles = PeriodIndex([*acts, *recoveries, *list_failovers(account, self._acts)])
+        backoffs = [recovery for recovery in recoveries if recovery.kind is PhaseKind.BACKOFF]
+        self._acts = PeriodIndex([*acts, *backoffs])  # a backoff continues the cut that led to it
+        self._obstacles = PeriodIndex([*acts, *recoveries, *list_failovers(account, packets, self._acts)])
 
     def explain(self, outage: Outage, waiting: Waiting | None = None) -> Incident:
         """Return the incident of an outage. ``waiting`` is None for a recording without clients."""
@@ -74,25 +84,18 @@ class Investigation:
             TimedFact(start_ns, "the last response to a leader"),
             TimedFact(stop_ns, "the recording ended" if outage.at_least else "the next response to a leader"),
         )
-        near = [*_locate_clients(self._obstacles.select(start_ns, stop_ns), waiting), *waiting.obstacles]
-        for restart in [each for each in near if each.kind is PhaseKind.RESTART]:
-            if restart.ends == {waiting.answering_node}:
-                text = "the rest of the restart, until its first response"
-                near.append(restart._replace(end=waiting.end, text=text, ends=frozenset(), strength=Strength.SLOWS))
-        parts = self._divide(outage, waiting, near)
-        first_causes = parts[0].causes or self._find_first_causes(waiting, parts)
+        obstacles = list(_adapt_to_clients(self._obstacles.select(start_ns, stop_ns), waiting))
+        suspects = [obstacle for obstacle in obstacles if obstacle.is_suspect]
+        proven = [obstacle for obstacle in obstacles if not obstacle.is_suspect]
+        proven += waiting.obstacles
+        parts = self._divide(outage, waiting, proven)
 
-        # An UNMEASURED fault may have been harmless. It is blamed only if the outage began during it, or if the outage
-        # went on for long after the stronger obstacles had ended.
-        blamed = set(first_causes)
-        for before, part in itertools.pairwise(parts):
-            is_next = before.kind is not PhaseKind.UNEXPLAINED and before.strength < part.strength
-            if is_next and part.strength is Strength.UNMEASURED and part.length_ns >= _OUTAGE_NS:
-                blamed.update(part.causes)
-        if unmeasured := [each for each in near if each.strength is Strength.UNMEASURED]:
-            near = [each for each in near if each.strength is not Strength.UNMEASURED]
-            near += [each._replace(strength=Strength.HOLDS_UP) for each in unmeasured if blamed >= set(each.causes)]
-            parts = self._divide(outage, waiting, near)
+        first_causes = parts[0].causes or self._find_first_causes(waiting, parts)
+        blamed = {*first_causes, *self._find_later_causes(waiting, parts, suspects)}
+        if guilty := [suspect for suspect in suspects if blamed.issuperset(suspect.causes)]:
+            proven += [suspect._replace(strength=Strength.HOLDS_UP) for suspect in guilty]
+            parts = self._divide(outage, waiting, proven)
+
         parts[0] = parts[0]._replace(causes=parts[0].causes or first_causes)
         return Incident(**vars(outage), phases=tuple(map(self._write_phase, parts)))
 
@@ -101,71 +104,100 @@ class Investigation:
         causes = self._find_first_causes(Waiting(None, errors.begin, errors.end), [errors])
         return Incident(**vars(outage), phases=(self._write_phase(errors._replace(causes=causes)),))
 
-    def _divide(self, outage: Outage, waiting: Waiting, near: Sequence[Obstacle]) -> list[Obstacle]:
-        """Split an outage wherever an obstacle begins or ends, explain each part, and join equal neighbours."""
+    def _divide(self, outage: Outage, waiting: Waiting, obstacles: Sequence[Obstacle]) -> list[Obstacle]:
+        """Return the parts of an outage."""
         start_ns, stop_ns = waiting.begin.time_ns, waiting.end.time_ns
-        tenures = self._account.raft.tenures
-        facts = [fact for each in near for fact in (each.begin, each.end)]
-        facts += map(cite_victory, select_between(tenures, start_ns, stop_ns, key=lambda each: each.start_ns))
-        inner = {each.time_ns: each for each in facts if start_ns < each.time_ns < stop_ns}
-        edges = [waiting.begin, *sorted(inner.values()), waiting.end]
-        index = PeriodIndex(near)
-        parts = (self._explain_moment(outage, waiting.node, index, *each) for each in itertools.pairwise(edges))
-        return _join(_absorb_slivers(_join(parts)))
+        facts = [fact for obstacle in obstacles for fact in (obstacle.begin, obstacle.end)]
+        # A new leader changes which nodes and links the clients need.
+        tenures = select_between(self._account.raft.tenures, start_ns, stop_ns, key=lambda tenure: tenure.start_ns)
+        facts += map(cite_victory, tenures)
+        fact_by_time = {fact.time_ns: fact for fact in facts if start_ns < fact.time_ns < stop_ns}
+        edges = [waiting.begin, *sorted(fact_by_time.values()), waiting.end]
+
+        index = PeriodIndex(obstacles)
+        parts = []
+        for begin, end in itertools.pairwise(edges):
+            active = index.select(begin.time_ns + 1, begin.time_ns)
+            parts.append(self._explain_moment(outage, waiting.node, active, begin, end))
+        return _join(_absorb_short_parts(_join(parts)))
 
     def _explain_moment(
-        self, outage: Outage, node: str | None, near: PeriodIndex[Obstacle], begin: TimedFact, end: TimedFact
+        self, outage: Outage, node: str | None, active: Sequence[Obstacle], begin: TimedFact, end: TimedFact
     ) -> Obstacle:
-        """Add up the active obstacles in ``_ORDER`` until they stop the service. The last kind names the part."""
+        """Return the part from ``begin`` to ``end``. The clients waited for ``node``, or for any if that is None.
+
+        Obstacles may stop the service only together, as a dead node and a restarting one do. So each kind of
+        ``_PRECEDENCE`` is added to those before it, and the kind that completes the outage names the part.
+        """
         leader = self._account.raft.find_leader(begin.time_ns)
         voters = self._account.list_voters(begin.time_ns)
-        active = near.select(begin.time_ns + 1, begin.time_ns)
-        is_frozen = any(each.strength is Strength.FREEZES for each in active)
-        if outage.node is None and not is_frozen and (splitting := _find_lost_quorum(active, voters)):
-            return _make_part(PhaseKind.NO_QUORUM, begin, end, _describe_lost_quorum(splitting), splitting)
+        is_frozen = any(obstacle.strength is Strength.FREEZES for obstacle in active)
+        if outage.node is None and not is_frozen and (culprits := _find_lost_quorum(active, voters)):
+            return _make_part(PhaseKind.NO_QUORUM, begin, end, _describe_lost_quorum(culprits), culprits)
 
-        local: list[Obstacle] = []
-        for strength, kind in ((strength, kind) for strength, kinds in _ORDER.items() for kind in kinds):
-            own = [each for each in active if (each.strength, each.kind) == (strength, kind)]
-            culprits = [each for each in own if not each.ends]
-            if own and not culprits and (leader or kind not in _NEED_A_LEADER):
-                local += own
-                culprits = find_culprits(local, node, leader, voters)
-            if own := [each for each in culprits if each in own]:
-                texts = dict.fromkeys(each.text for each in own)
-                text = enumerated([each for each in texts if not any(other.startswith(f"{each};") for other in texts)])
-                return _make_part(kind, begin, end, text, culprits)._replace(ends=own[0].ends, strength=strength)
-        return Obstacle(PhaseKind.UNEXPLAINED, begin, end, "unexplained", strength=Strength.SLOWS)
+        earlier: list[Obstacle] = []
+        for alike in _group_by_precedence(active):
+            kind = alike[0].kind
+            if kind in _NEED_A_LEADER and leader is None:
+                continue
+            culprits = [obstacle for obstacle in alike if obstacle.ends == WHOLE_CLUSTER]
+            culprits = culprits or find_culprits([*earlier, *alike], node, leader, voters)
+            # The errors of a dead node, for example, add nothing to its death.
+            deciding = [culprit for culprit in culprits if not any(other.ends <= culprit.ends for other in earlier)]
+            if deciding:
+                part = _make_part(kind, begin, end, _describe_together(deciding), culprits)
+                return part._replace(ends=deciding[0].ends, strength=deciding[0].strength)
+            earlier += alike
+        return Obstacle(PhaseKind.UNEXPLAINED, begin, end, "unexplained", (), WHOLE_CLUSTER, Strength.SLOWS)
 
     def _find_first_causes(self, waiting: Waiting, parts: Sequence[Obstacle]) -> tuple[str, ...]:
-        """Return the faults that hit the clients' nodes as the outage began. Used if its first part has no cause."""
-        start_ns = waiting.begin.time_ns
-        near = _locate_clients(self._acts.select(start_ns - _OUTAGE_NS, start_ns + MOMENT_NS), waiting)
-        # A call that was under way may be lost although the service goes on. If the first part has its own reason, an
-        # act that was in force all along is not needed to explain it.
-        has_reason = parts[0].strength <= Strength.BLOCKS or parts[0].kind is PhaseKind.ERRORS
-        acts = [
-            each
-            for each in near
-            if each.start_ns >= start_ns - _OUTAGE_NS or (each.stop_ns > start_ns and not has_reason)
-        ]
-        voters = self._account.list_voters(start_ns)
-        leader = self._account.raft.find_leader(start_ns - _OUTAGE_NS)
+        """Return what began an outage whose first part has no cause, such as a wait for a call that was lost."""
+        first = parts[0]
+        has_reason = first.strength <= Strength.BLOCKS or first.kind is PhaseKind.ERRORS
+        acts = []
+        for act in _adapt_to_clients(
+            self._acts.select(first.start_ns - OUTAGE_NS, first.start_ns + MOMENT_NS), waiting
+        ):
+            # A fault that was in force all along does not explain why an election, say, began just then.
+            is_new = act.start_ns >= first.start_ns - OUTAGE_NS
+            if is_new or (act.stop_ns > first.start_ns and not has_reason):
+                acts.append(act)
+
+        causes = self._blame(waiting, [act for act in acts if not act.is_suspect], first.start_ns - OUTAGE_NS)
+        if not causes and len(parts) > 1 and first.length_ns < OUTAGE_NS:
+            causes = parts[1].causes  # the call was under way when they struck
+        if not causes and parts[-1].stop_ns - first.start_ns > self._healthy_call_ns:
+            causes = self._blame(waiting, acts, first.start_ns - OUTAGE_NS)
+        return causes
+
+    def _find_later_causes(
+        self, waiting: Waiting, parts: Sequence[Obstacle], suspects: Sequence[Obstacle]
+    ) -> Iterator[str]:
+        """Yield the suspects under which an outage went on for long after its other reasons had ended."""
+        for part in parts[1:]:
+            if part.kind is PhaseKind.UNEXPLAINED and part.length_ns >= OUTAGE_NS + self._healthy_call_ns:
+                throughout = PeriodIndex(suspects).select(part.start_ns + OUTAGE_NS, part.start_ns + MOMENT_NS)
+                likely = [suspect for suspect in throughout if suspect.strength is Strength.UNMEASURED]
+                yield from self._blame(waiting, likely, part.start_ns)
+
+    def _blame(self, waiting: Waiting, acts: Sequence[Obstacle], time_ns: int) -> tuple[str, ...]:
+        """Return the causes of the strongest acts between the clients and the leader of a time."""
+        leader = self._account.raft.find_leader(time_ns)
+        voters = self._account.list_voters(max(time_ns, waiting.begin.time_ns))
         nodes = [waiting.node] if waiting.node else voters
-        if causes := list_causes(each for node in nodes for each in find_strongest(acts, node, leader, voters)):
-            return causes
-        if len(parts) > 1 and parts[1].start_ns - start_ns < _OUTAGE_NS:
-            return parts[1].causes  # without those, the wait would be no outage
-        return ()
+        return list_causes(culprit for node in nodes for culprit in find_strongest(acts, node, leader, voters))
 
     def _write_phase(self, part: Obstacle) -> Phase:
+        if part.kind is PhaseKind.UNEXPLAINED and part.length_ns <= self._healthy_call_ns:
+            option = next(fault.name for fault in self._account.faults if fault.is_setup and fault.delay_s)
+            part = part._replace(kind=PhaseKind.FAULT, text=f"round trips, with {option}")
         text = part.text
         if part.kind is PhaseKind.CATCH_UP and self._wire is not None:
             values = (part.start_ns, part.stop_ns, *part.ends, self._account.raft.group)
             for (times,) in self._wire.execute(_MOST_REPEATED, values):
                 text += f", while the leader sent it one append {times:,} times" if times > 2 else ""
 
-        grounds = sorted({each for each in part.grounds if each.time_ns <= part.stop_ns} - {part.begin, part.end})
+        grounds = sorted({fact for fact in part.grounds if fact.time_ns <= part.stop_ns} - {part.begin, part.end})
         if len(grounds) > _MOST_GROUNDS:
             grounds[_MOST_GROUNDS // 2 : -_MOST_GROUNDS // 2] = []
         evidence = tuple(map(self._write_evidence, sorted([part.begin, *grounds, part.end])))
@@ -184,63 +216,84 @@ class Investigation:
         return Evidence(to_seconds(fact.time_ns), fact.text, fact.packet or None, earliest_s)
 
 
-def _locate_clients(obstacles: Iterable[Obstacle], waiting: Waiting) -> Iterator[Obstacle]:
+def _adapt_to_clients(obstacles: Iterable[Obstacle], waiting: Waiting) -> Iterator[Obstacle]:
     """Yield the obstacles as the waiting clients met them.
 
-    An obstacle at a client host needs no test of majorities, so its ``ends`` are cleared. It is weakened, because other
-    hosts may be served. One on the link to a node that the clients did not wait for is left out.
+    No majority helps a client whose own host or link fails, so such an obstacle counts for the whole cluster. It is
+    weakened, because the clients of other hosts may be served.
     """
-    for each in obstacles:
-        if each.ends.isdisjoint(waiting.hosts):
-            yield each
-        elif each.ends <= waiting.hosts:
-            yield each._replace(ends=frozenset(), strength=max(each.strength, Strength.SLOWS))
-        elif waiting.node is None or waiting.node in each.ends:
-            yield each._replace(ends=frozenset(), strength=max(each.strength, Strength.HOLDS_UP))
+    for obstacle in obstacles:
+        if obstacle.ends.isdisjoint(waiting.hosts):
+            yield obstacle
+        elif obstacle.ends == waiting.hosts and obstacle.strength is Strength.BLOCKS:  # all clients are halted
+            yield obstacle._replace(kind=PhaseKind.CLIENTS_STALLED, ends=WHOLE_CLUSTER)
+        elif obstacle.ends <= waiting.hosts:
+            yield obstacle._replace(ends=WHOLE_CLUSTER, strength=max(obstacle.strength, Strength.SLOWS))
+        elif waiting.node is None or waiting.node in obstacle.ends:
+            yield obstacle._replace(ends=WHOLE_CLUSTER, strength=max(obstacle.strength, Strength.HOLDS_UP))
+
+        # A server talks to its peers before it serves clients.
+        is_awaited = waiting.answering_node is not None and (waiting.node is None or waiting.node in obstacle.ends)
+        if obstacle.kind is PhaseKind.RESTART and is_awaited:
+            text = "the rest of the restart, until its first response"
+            yield obstacle._replace(end=waiting.end, text=text, strength=Strength.SLOWS)
+
+
+def _group_by_precedence(obstacles: Sequence[Obstacle]) -> Iterator[list[Obstacle]]:
+    for strength, kinds in _PRECEDENCE.items():
+        for kind in kinds:
+            if alike := [obstacle for obstacle in obstacles if (obstacle.strength, obstacle.kind) == (strength, kind)]:
+                yield alike
 
 
 def _find_lost_quorum(active: Sequence[Obstacle], voters: Sequence[str]) -> list[Obstacle]:
     """Return the cuts, halts and backoffs that leave no node a majority. Backoffs alone are a phase of their own."""
-    blocks = [each for each in active if each.strength is Strength.BLOCKS]
-    faults = [each for each in blocks if each.kind is PhaseKind.FAULT]
-    backoffs = [each for each in blocks if each.kind is PhaseKind.BACKOFF]
-    backoffs = [each for each in backoffs if not any(fault.ends <= each.ends for fault in faults)]
+    blocks = [obstacle for obstacle in active if obstacle.strength is Strength.BLOCKS]
+    faults = [block for block in blocks if block.kind is PhaseKind.FAULT]
+    backoffs = [block for block in blocks if block.kind is PhaseKind.BACKOFF]
+    backoffs = [backoff for backoff in backoffs if not any(fault.ends <= backoff.ends for fault in faults)]
     culprits = find_culprits(faults, None, None, voters) or find_culprits(faults + backoffs, None, None, voters)
-    return culprits if any(each.kind is PhaseKind.FAULT for each in culprits) else []
+    return culprits if any(culprit.kind is PhaseKind.FAULT for culprit in culprits) else []
 
 
 def _describe_lost_quorum(culprits: Sequence[Obstacle]) -> str:
-    texts = list(dict.fromkeys(each.text for each in culprits if each.kind is PhaseKind.FAULT))
-    if links := {"<->".join(sort_numerically(each.ends)) for each in culprits if each.kind is PhaseKind.BACKOFF}:
+    texts = list(dict.fromkeys(culprit.text for culprit in culprits if culprit.kind is PhaseKind.FAULT))
+    if links := {"<->".join(sort_numerically(link.ends)) for link in culprits if link.kind is PhaseKind.BACKOFF}:
         texts.append(f"TCP's backoff on {', '.join(sort_numerically(links))}")
     return f"no quorum: {enumerated(texts)}"
 
 
+def _describe_together(obstacles: Sequence[Obstacle]) -> str:
+    """Return each text once. Of "stopped n1" and "stopped n1; it handed over to n2", only the longer is needed."""
+    texts = dict.fromkeys(obstacle.text for obstacle in obstacles)
+    return enumerated([text for text in texts if not any(other.startswith(f"{text};") for other in texts)])
+
+
 def _make_part(kind: PhaseKind, begin: TimedFact, end: TimedFact, text: str, culprits: Sequence[Obstacle]) -> Obstacle:
-    grounds = tuple(fact for each in culprits for fact in (each.begin, *each.grounds, each.end))
-    return Obstacle(kind, begin, end, text, list_causes(culprits), grounds=grounds)
+    grounds = tuple(fact for culprit in culprits for fact in (culprit.begin, *culprit.grounds, culprit.end))
+    return Obstacle(kind, begin, end, text, list_causes(culprits), WHOLE_CLUSTER, grounds=grounds)
 
 
 def _join(parts: Iterable[Obstacle]) -> list[Obstacle]:
     """Merge neighbouring parts that have the same kind and text."""
     joined = []
-    for _, group in itertools.groupby(parts, key=lambda each: (each.kind, each.text)):
+    for _, group in itertools.groupby(parts, key=lambda part: (part.kind, part.text)):
         alike = list(group)
-        grounds = tuple(dict.fromkeys(fact for each in alike for fact in each.grounds))
+        grounds = tuple(dict.fromkeys(fact for part in alike for fact in part.grounds))
         joined.append(alike[0]._replace(end=alike[-1].end, causes=list_causes(alike), grounds=grounds))
     return joined
 
 
-def _is_sliver(part: Obstacle) -> bool:
-    """Whether a part is too short to tell, as a response's transit is. Elections and restarts are always told."""
+def _is_worth_telling(part: Obstacle) -> bool:
+    """Whether a part is longer than a response's transit, or is an election or a restart, which may be that quick."""
     is_restart = part.kind is PhaseKind.RESTART and part.strength is Strength.BLOCKS
-    return part.length_ns < MOMENT_NS and part.kind is not PhaseKind.ELECTION and not is_restart
+    return part.length_ns >= MOMENT_NS or part.kind is PhaseKind.ELECTION or is_restart
 
 
-def _absorb_slivers(parts: Sequence[Obstacle]) -> Iterator[Obstacle]:
-    """Merge each sliver into the previous part."""
-    kept = [each for each in parts if not _is_sliver(each)]
-    kept = kept or [max(parts, key=lambda each: each.length_ns)]
-    edges = [parts[0].begin, *(each.begin for each in kept[1:]), parts[-1].end]
+def _absorb_short_parts(parts: Sequence[Obstacle]) -> Iterator[Obstacle]:
+    """Add each part that is not worth telling to the part before it."""
+    kept = list(filter(_is_worth_telling, parts)) or [max(parts, key=lambda part: part.length_ns)]
+    edges = [parts[0].begin, *(part.begin for part in kept[1:]), parts[-1].end]
     for part, (begin, end) in zip(kept, itertools.pairwise(edges), strict=True):
-        yield part._replace(begin=begin, end=end)
+        # If the part's own end is known only within bounds, the longer part must not look exact.
+        yield part._replace(begin=begin, end=end._replace(earliest_ns=part.end.earliest_ns or end.earliest_ns))

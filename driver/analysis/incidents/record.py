@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from typing import Any
 
@@ -14,6 +14,7 @@ from raftmon.driver.quantities import counted, enumerated, format_duration
 SHOWN_INCIDENTS = 4
 """In the summary, and in the report before its fold."""
 _MOST_PHASES = 8
+_BRIEF_S = 0.5  # a difference that gets no line of its own
 
 
 class PhaseKind(StrEnum):
@@ -113,14 +114,20 @@ class Incident(Outage):
         return text
 
     def __str__(self) -> str:
-        phases = list(self.phases) if len(self.phases) > 1 else []
-        if len(phases) > _MOST_PHASES:  # as under an intermittent fault
-            phases = []
-            for text, times in Counter(each.text for each in self.phases).items():
-                alike = [each for each in self.phases if each.text == text]
-                total_s = sum(each.ms for each in alike) / 1000
-                phases.append(Phase(alike[0].kind, 0, total_s, f"{text} ({times} times)" if times > 1 else text))
-        return "\n".join([self.describe(), *(f"  {line}" for line in (*phases, *self.remarks))])
+        return self.format_among(())
+
+    def format_among(self, incidents: Sequence[Incident]) -> str:
+        """Return the first line and the phases in short. Those that the cluster's ``incidents`` tell are one line."""
+        of_cluster = [phase for other in incidents if self.node and not other.node for phase in other.phases]
+        lines = _shorten(self.phases, of_cluster) if len(self.phases) > 1 else []
+        if len(lines) > _MOST_PHASES:  # as under an intermittent fault
+            totals = []
+            for text, times in Counter(line.text for line in lines).items():
+                alike = [line for line in lines if line.text == text]
+                total_s = sum(line.ms for line in alike) / 1000
+                totals.append(Phase(alike[0].kind, 0, total_s, f"{text} ({times} times)" if times > 1 else text))
+            lines = totals
+        return "\n".join([self.describe(), *(f"  {line}" for line in (*lines, *self.remarks))])
 
     def format_evidence(self) -> str:
         """Return the first line, and every phase with its facts."""
@@ -147,6 +154,30 @@ class Incident(Outage):
         return cls(
             **outage, of_writes=row.get("of_writes", False), phases=phases, remarks=tuple(row.get("remarks", ()))
         )
+
+
+def _shorten(phases: Sequence[Phase], of_cluster: Sequence[Phase]) -> list[Phase]:
+    """Return the lines for people. They still add up, but only their lengths are meaningful, and not their times."""
+    lines: list[Phase] = []
+    for phase in phases:
+        text = phase.text
+        for told in of_cluster:
+            if (
+                told.text == phase.text
+                and told.start_s - _BRIEF_S < phase.start_s < phase.end_s < told.end_s + _BRIEF_S
+            ):
+                text = "the cluster's outage"
+        # A node reconnects and catches up between the two phases of its restart.
+        earlier = [line for line in lines if line.kind not in (PhaseKind.RECONNECTION, PhaseKind.CATCH_UP)]
+        is_pause = phase.kind is PhaseKind.CLIENTS_IDLE and phase.ms < 1000 * _BRIEF_S
+        if lines and (is_pause or text == lines[-1].text):
+            lines[-1] = replace(lines[-1], end_s=lines[-1].end_s + phase.ms / 1000)
+        elif earlier and earlier[-1].kind is phase.kind is PhaseKind.RESTART:
+            end_s = earlier[-1].end_s + phase.ms / 1000
+            lines[lines.index(earlier[-1])] = replace(earlier[-1], end_s=end_s, text="the restart")
+        else:
+            lines.append(replace(phase, text=text))
+    return lines
 
 
 def _read_phase(row: Mapping[str, Any]) -> Phase:
@@ -176,7 +207,7 @@ def rank_incidents(incidents: Iterable[Incident], most: int = SHOWN_INCIDENTS) -
 def tell_incidents(incidents: Sequence[Incident], most: int = SHOWN_INCIDENTS) -> list[str]:
     """Return a text for each of the ``most`` important incidents, and one that counts the others."""
     ranked = rank_incidents(incidents, most)
-    texts = list(map(str, ranked[:most]))
+    texts = [incident.format_among(ranked[:most]) for incident in ranked[:most]]
     if rest := ranked[most:]:
         texts.append(f"`raftmon timeline` has {counted(len(rest), 'more incident')}")
     return texts

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from raftmon.driver.analysis.account.bursts import RESPONSES, Burst, select_between, walk_forward
 from raftmon.driver.analysis.account.overlaps import QUERY_NS
 from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets, RaftAccount, TcpStall, Tenure
-from raftmon.driver.analysis.incidents.obstacles import NO_END, Obstacle, Strength, TimedFact, cite
+from raftmon.driver.analysis.incidents.obstacles import NO_END, OUTAGE_NS, Obstacle, Strength, TimedFact, cite
 from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.histories.operation import NEVER
 from raftmon.monitor.raft.message import LEADER_KINDS
@@ -28,7 +28,9 @@ def list_recoveries(account: Account, packets: Packets, acts: Sequence[Obstacle]
             continue
         is_restart = len(act.ends) == 1 and (act.stop_ns in starts_ns or not killers.isdisjoint(act.causes))
         if is_restart and (sign := find_first_sign(account, packets, min(act.ends), act.stop_ns)) is not NO_END:
-            yield Obstacle(PhaseKind.RESTART, act.end, sign, "the restart", act.causes, act.ends)
+            # Some servers report no status until there is a leader, and without messages nothing else shows that.
+            text = "the restart and any election" if sign.earliest_ns and not account.raft.bursts else "the restart"
+            yield Obstacle(PhaseKind.RESTART, act.end, sign, text, act.causes, act.ends)
         yield from _find_reconnection(account.raft, act.end, act.ends, act.causes)
 
     for tenure in account.raft.tenures:
@@ -97,10 +99,15 @@ def _find_reconnection(
     until_ns = tenure.stop_ns
     if tenure.end and any(each.source in ends for each in tenure.end.deposers):
         until_ns = tenure.end.latest_ns  # its first response may be what deposes the leader
+    first = None  # message between the leader and the other end
     for burst in walk_forward(raft.bursts, begin.time_ns, until_ns + 1):
+        if first is None and {*ends, tenure.node} <= {burst.source, burst.target}:
+            first = burst
         if burst.kind in RESPONSES and ends <= {burst.source, burst.target}:
             if raft.find_leader(begin.time_ns) in (None, burst.target):
                 text = "reconnecting with the leader"
+                if first and first.source == burst.source and burst.seen_ns - first.seen_ns >= OUTAGE_NS:
+                    text = f"until the leader first contacted {burst.source}"  # which could reach it long before
                 yield Obstacle(PhaseKind.RECONNECTION, begin, cite(burst), text, causes, ends, Strength.HOLDS_UP)
             return
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from raftmon.driver.analysis.account.reading import read_account, read_packets
-from raftmon.driver.analysis.account.record import MOMENT_NS, Account, RaftAccount, TcpStall
+from raftmon.driver.analysis.account.record import MOMENT_NS, TRIPS_PER_CALL, Account, RaftAccount, TcpStall
 from raftmon.driver.analysis.account.tenures import list_reported_tenures
 from raftmon.driver.analysis.incidents.clients import find_refused_writes, read_waiting
 from raftmon.driver.analysis.incidents.phases import Investigation
@@ -27,7 +27,7 @@ from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.monitor.stored_counters import StoredCounters
 from raftmon.setup.errors import InputError
 
-_OF_CLIENTS = (PhaseKind.CLIENT_TIMEOUT, PhaseKind.CLIENTS_IDLE, PhaseKind.CLIENTS_STALLED)
+_WITHOUT_REASON = (PhaseKind.CLIENT_TIMEOUT, PhaseKind.CLIENTS_IDLE, PhaseKind.UNEXPLAINED)
 
 
 @dataclass(frozen=True)
@@ -110,6 +110,9 @@ def add_outages(
             incident = investigation.explain(outage, read_waiting(account, requests, outage))
             if not incident.causes and requests.has_only_refusals(*account.locate(outage)):
                 continue
+            is_slow = requests.is_answered[requests.select_calls(*account.locate(outage))].all()
+            if is_slow and not incident.causes and outage.ms < least_ms + TRIPS_PER_CALL * account.latency_ns / 1e6:
+                continue  # a call over long links takes that long
             is_of_writes = any(each.measure_shared_ms(outage.start_s, outage.end_s) for each in of_writes)
             if is_of_writes and not incident.causes and requests.has_only_errors(*account.locate(outage)):
                 continue  # the clients happened to send nothing but writes
@@ -125,11 +128,17 @@ def add_outages(
 
 
 def _measure_news_ms(incident: Incident, of_cluster: Sequence[Incident]) -> tuple[float, float]:
-    """Return how long an incident lasted outside those of the cluster: (due to the servers, due to the clients)."""
-    excused = _OF_CLIENTS if incident.node else (PhaseKind.CLIENTS_STALLED,)
+    """Return how long an incident lasted outside those of the cluster: (due to the servers, due to the clients).
+
+    A client that waits for its timeout notices a recovery late. But unless a phase or the cluster's outage says why its
+    call was lost, nothing shows that the node has recovered, and the wait counts against the node.
+    """
+    excused = {PhaseKind.CLIENTS_STALLED, PhaseKind.CLIENTS_IDLE} if incident.node else {PhaseKind.CLIENTS_STALLED}
     totals_ms = {False: 0.0, True: 0.0}
     for phase in incident.phases:
         told_ms = sum(each.measure_shared_ms(phase.start_s, phase.end_s) for each in of_cluster)
+        if incident.node and (told_ms or phase.kind not in _WITHOUT_REASON):
+            excused.add(PhaseKind.CLIENT_TIMEOUT)
         totals_ms[phase.kind in excused] += phase.ms - told_ms
     return totals_ms[False], totals_ms[True]
 

@@ -31,6 +31,8 @@ def describe_service(details: Mapping[str, Any], outages: Sequence[Outage] | Non
         return ["no request was answered"]
     cuts = {window["name"] for window in details.get("windows", ()) if window["links"]}
     for row in asked:  # a node that refuses only its writes has no outage
+        if row["window"] == "pause-client":  # the calls timed out because their clients stood still
+            continue
         is_told = any(each.node in (None, row["node"]) for each in outages or ())
         if not is_told and has_answered_too_few(row["answered"], row["operations"]):
             during = f" during {row['window']}" if row["window"] else ""

@@ -4,14 +4,17 @@ import json
 
 import pytest
 
-from raftmon.driver.analysis.account.record import Account
+from raftmon.driver.analysis.account.record import Account, Packets
 from raftmon.driver.analysis.faults import ActedFault, CutPeriod
 from raftmon.driver.analysis.incidents.record import Incident
+from raftmon.driver.analysis.messages.links import Contact
+from raftmon.driver.analysis.results import outages
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage import shared_copy
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import ClientsStalled, NodeKilled, NodeStarted, Status
+from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
 from tests.driver.analysis.results.test_outages import FACTS, MS
 
@@ -109,3 +112,55 @@ def test_a_copy_to_share_has_no_error_that_an_incident_quotes(measure):
     (incident,) = shared_copy._drop_evidence(results)["incidents"]
     assert "hunter2" not in json.dumps(incident)
     assert Incident.from_json(incident).ms == downtime.incidents[0].ms
+
+
+def kill(node, start_ms):
+    return ActedFault("kill", start_ms * MS, None, "kill", cuts=(CutPeriod(start_ms * MS, None, frozenset([node])),))
+
+
+def test_the_error_of_a_dead_node_does_not_explain_the_outage_of_the_cluster(measure):
+    def find_error(node, _, at_ms):
+        return "connection refused" if node == "n3" else 2000 <= at_ms < 6000 and "busy"
+
+    incident = measure(["read"], find_error, faults=[kill("n3", 1)]).incidents[0]
+    assert (incident.node, [phase.text for phase in incident.phases]) == (None, ["calls ended with: busy"])
+
+
+def test_a_call_that_is_refused_has_its_error_in_the_evidence(measure):
+    mine = ActedFault("mine", 2000 * MS, 6000 * MS, "it names no node")
+    (incident,) = measure(["read"], lambda _, _f, at_ms: 2000 <= at_ms < 6000 and "no way", faults=[mine]).incidents
+    assert "a client asked n1, and was refused: no way" in incident.format_evidence()
+    assert incident.causes == ("mine",)
+
+
+NOTICED, EARLIEST = "until the followers noticed the loss of n1", "until the followers could notice the loss of n1"
+
+
+@pytest.mark.parametrize(
+    ("dial_ms", "disk_until_ms", "timeout_s", "texts"),
+    [
+        (4900, 0, 2, [NOTICED, "the failover from n1 to n2"]),
+        (3000, 0, 2, ["the failover from n1 to n2"]),  # no status fits that connection
+        (4900, 6000, 2, [NOTICED, "the failover from n1 to n2, under disk"]),
+        (4900, 4500, 2, [NOTICED, "the failover from n1 to n2"]),  # it was healed before any vote
+        (3000, 6000, 2, [EARLIEST, "the failover from n1 to n2, under disk"]),
+        (4900, 6000, 9, [NOTICED, "the failover from n1 to n2"]),  # its waits are short beside this timeout
+    ],
+)
+def test_a_failover_without_messages_is_split(measure, monkeypatch, dial_ms, disk_until_ms, timeout_s, texts):
+    packets = Packets(contacts={"n3": [Contact("n3", dial_ms * MS, 1, is_answer=False)]})
+    monkeypatch.setattr(outages, "read_packets", lambda *_: packets)
+    reports = [(0, "n1", "leader"), (2400, "n1", "silent"), (5100, "n3", "silent"), (6100, "n2", "leader")]
+    log = RunLog(Status(node=node, role=role, time_ns=at_ms * MS) for at_ms, node, role in reports)
+    place = {"nodes": frozenset(["n3"]), "mechanisms": frozenset([Mechanism.DISK])}
+    disk = ActedFault("disk", 2100 * MS, disk_until_ms * MS, "", wait_ns=600 * MS, **place)
+    known = {
+        "log": log,
+        "faults": [kill("n1", 2000), disk][: 2 if disk_until_ms else 1],
+        "election_timeout_s": timeout_s,
+    }
+
+    incident = measure(["read"], lambda _, _f, ms: 2000 <= ms < 6000 and "no", **known).incidents[0]
+
+    assert [(phase.kind, phase.text) for phase in incident.phases] == [("failover", text) for text in texts]
+    assert incident.describe().endswith("due to kill, prolonged by disk") == ("disk" in texts[-1])

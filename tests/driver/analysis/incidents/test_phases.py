@@ -304,3 +304,90 @@ def test_a_fault_on_the_leader_does_not_hide_the_cut_of_the_node_that_deposed_it
     disk = ActedFault("slow-disk", 0, None, "", nodes=frozenset(["n1"]), mechanisms=frozenset([Mechanism.DISK]))
     deposal = message("MsgAppResp", "n2", "n1", 3, at_ms=1005)
     assert explain(None, 2.31, [deposal, *elect_n2()], cut("cut", 200, 1004, "n1 n2"), disk).causes == ("cut",)
+
+
+def inside(name, nodes, wait_ms=0, start_ms=0, **fields):
+    """Return a slow disk, or without ``wait_ms`` a CPU limit."""
+    known = {
+        "nodes": frozenset(nodes.split()),
+        "mechanisms": frozenset([Mechanism.DISK if wait_ms else Mechanism.PAUSE]),
+    }
+    return ActedFault(name, start_ms * MS, None, name, wait_ns=wait_ms * MS, **known, **fields)
+
+
+@pytest.mark.parametrize(
+    ("fault", "ending", "causes"),
+    [
+        (inside("disk", "n2", 2500), ", under disk", ("kill", "disk")),
+        (inside("disk", "n2", 100), "", ("kill",)),  # far below the election timeout
+        (inside("disk", "n1", 2500, 1200), "", ("kill",)),  # its node is dead
+        (inside("limit", "n2"), ", with limit in force", ("kill",)),
+        (inside("limit", "n2", verdict="inconclusive"), "", ("kill",)),
+    ],
+)
+def test_a_fault_inside_a_voter_prolongs_failed_elections_only_by_long_waits(explain, fault, ending, causes):
+    incident = explain(None, 2.31, [*VOTES_FOR_N3, *elect_n2_later()], KILL, fault)
+    assert (incident.phases[1].text, incident.causes) == (f"1 failed election{ending}", causes)
+    assert incident.phases[0].causes == ("kill",)
+
+
+@pytest.mark.parametrize(
+    "decoy",
+    [
+        inside("limit", "n3"),
+        inside("fast disk", "n1 n2 n3", 20),
+        ActedFault("mine", 0, None, "it names no node"),
+        ActedFault("compact", 0, None, "", nodes=frozenset(["n3"]), mechanisms=frozenset([Mechanism.MAINTENANCE])),
+    ],
+    ids=lambda fault: fault.name,
+)
+@pytest.mark.parametrize("has_hung_disk", [True, False])
+def test_a_suspect_is_blamed_only_if_nothing_else_is(explain, decoy, has_hung_disk):
+    faults = [decoy, inside("hung", "n3", 10**6, 1000)] if has_hung_disk else [decoy]
+    assert explain("n3", 3.0, [], *faults).causes == (faults[-1].name,)
+
+
+@pytest.mark.parametrize(("pause_ms", "causes"), [(50, ("kill",)), (400, ("kill", "limit"))])
+def test_the_short_pauses_of_a_cpu_limit_take_no_quorum(explain, pause_ms, causes):
+    pauses = (CutPeriod(at_ms * MS, (at_ms + pause_ms) * MS, frozenset(["n3"])) for at_ms in (1100, 1700))
+    incident = explain(None, 2.31, list(elect_n2()), KILL, inside("limit", "n3", cuts=tuple(pauses)))
+    assert incident.causes == causes
+
+
+def test_messages_that_stay_held_are_not_blamed_for_a_later_cut(explain):
+    holding = rule("rule r1", 200, 9000, "n3->n1", Mechanism.MESSAGES)
+    holds = [hold("n3->n1", RuleEffect.HOLD, 200, 400, kind="MsgHeartbeatResp")]
+    response = message("MsgAppResp", "n3", "n1", 2, at_ms=3000)
+    incident = explain("n3", 3.0, [response], holding, cut("cut", 1150, 2000, "n1 n3"), holds=holds)
+    assert (incident.causes, incident.phases[-1].kind) == (("cut",), "reconnection")
+
+
+@pytest.mark.parametrize(("asks", "text"), [(True, "until the leader first contacted n3"), (False, "reconnecting")])
+def test_a_node_that_reaches_the_leader_is_not_reconnecting(explain, asks, text):
+    messages = [message("MsgPreVote", "n3", "n1", 3, at_ms=2100)] if asks else []
+    messages += [*lead("n1", ["n2"], 2, 1100, 3200), message("MsgAppResp", "n3", "n1", 2, at_ms=3000)]
+    assert explain("n3", 3.0, messages, cut("cut", 1010, 2000, "n1 n3")).phases[-1].text.startswith(text)
+
+
+def test_a_fault_on_messages_has_only_the_kind_of_its_own_rule():
+    known = {"start_ns": 5, "stop_ns": 9, "links": [], "mechanisms": ["messages"]}
+    window = {**known, "name": "fault-lose-1", "rule": "MsgApp drop", "hit_links": ["n1->n2"], "hit_kinds": ["MsgApp"]}
+    counters = {"rule_windows": [window], "rule_owners": {"fault-lose-1": "fault"}}
+    (fault,) = list_faults({"faults": [{**known, "name": "lose-messages", "did": "lost"}]}, RunLog(), counters)
+    assert fault.kinds == {"MsgApp"}
+
+
+@pytest.mark.parametrize(
+    ("owner", "topology", "name"),
+    [("setup", "simple", "--link-loss"), ("setup", "sites.toml", "--topology"), ("user", "simple", "rule loss-1")],
+)
+def test_a_rule_of_the_topology_has_the_name_of_its_option(owner, topology, name):
+    window = {"name": "loss-1", "rule": "all loss 5%", "start_ns": 1, "stop_ns": None, "links": [], "hits": 9}
+    counters = {"rule_windows": [window], "rule_owners": {"loss-1": owner}}
+    assert [fault.name for fault in list_faults({"config": {"topology": topology}}, RunLog(), counters)] == [name]
+
+
+@pytest.mark.parametrize(("options", "wait_ms"), [({}, 20), ({"delay": "2.5s"}, 2500), ({"delay": "300ms"}, 300)])
+def test_a_slow_disk_has_the_wait_of_its_option(options, wait_ms):
+    row = {"name": "slow-disk", "did": "slow", "start_ns": 1, "options": options}
+    assert list_faults({"faults": [row]}, RunLog(), {})[0].wait_ns == wait_ms * MS

@@ -193,3 +193,16 @@ def test_the_timeline_has_each_cut_of_an_intermittent_fault(tmp_path):
 def test_a_leader_that_is_elected_just_after_an_outage_is_not_its_failover(measure):
     (row,) = measure(ask("n1", 1000, 1860), raft=elect_n1(1905)).outages
     assert "failover_ms" not in row
+
+
+def test_a_node_whose_calls_only_time_out_has_an_incident(measure):
+    (incident,) = measure(ask("n1"), ask("n3", 1000, 1200, wait_ms=2000)).incidents
+    assert (incident.node, [phase.kind for phase in incident.phases]) == ("n3", ["client-timeout"])
+
+
+@pytest.mark.parametrize(("delay_s", "took_ms", "count"), [(0.1, 610, 0), (0.001, 610, 1), (0.1, 1900, 1)])
+def test_the_latency_of_the_topology_is_no_outage(measure, delay_s, took_ms, count):
+    latency = ActedFault("--link-latency", 0, None, "", delay_s=delay_s, is_setup=True)
+    slow = Operation(3, "read", "k", 1, 1000 * MS, (1000 + took_ms) * MS, Outcome.OK, node="n3")
+    incidents = measure(ask("n1"), [slow], faults=[latency]).incidents
+    assert [incident.causes for incident in incidents] == [()] * count

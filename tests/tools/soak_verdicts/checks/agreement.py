@@ -72,7 +72,10 @@ def _compare_incidents(outputs: Outputs) -> Iterator[Mistake]:
         if all(each["node"] is None for each in wanted):  # the longest of a node always has a place
             wanted[-1:] = [each for each in ranked if each["node"]][:1] or wanted[-1:]
         lines = [each["text"] for each in wanted]
-        lines += [phase["text"] for each in wanted for phase in each["phases"] if each["phases"][1:]]
+        phases = [phase for each in wanted for phase in each["phases"] if each["phases"][1:]]
+        # A restart is one line, and a short pause between two calls has none.
+        phases = [phase for phase in phases if phase["kind"] != "clients-idle" or phase["ms"] >= 500]
+        lines += ["the restart" if phase["kind"] == "restart" else phase["text"] for phase in phases]
         if len(_INCIDENT.findall(unwrap(text))) != len(wanted) or not all(contains(text, each) for each in lines):
             yield Mistake(f"the {name} has other incidents", str([each["text"] for each in wanted]))
         # In the sense of CAP, a cluster is available although one of its nodes is down.
