@@ -66,6 +66,7 @@ from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Link
+from raftmon.setup.util.mechanisms import Peers, check_peers
 from raftmon.setup.util.waiting import NotInTime, eventually
 
 
@@ -353,16 +354,18 @@ class TestCluster:
         """Return a description of each effect of rules on nodes (``kill``, ``pause``) since the last call."""
         return self.inner.acts()
 
-    def kill(self, *nodes: Names, signal: int | str = SIGKILL) -> ActiveFault:
+    def kill(self, *nodes: Names, signal: int | str = SIGKILL, peers: Peers = "silence") -> ActiveFault:
         """Kill nodes, or the programs on client hosts, with SIGKILL. The test's own clients of a node are closed.
 
+        The other nodes see ``silence``, as if the host had failed, or ``resets``, as if only the process had crashed.
         With SIGTERM as the ``signal``, this is ``stop``.
         """
+        check_peers("cluster.kill", peers)
         if signal in (SIGTERM, "SIGTERM", "TERM"):
             return self.stop(*nodes)
         if signal not in (SIGKILL, "SIGKILL", "KILL"):
             raise InputError(f"cluster.kill: the signal is {signal!r}: give SIGKILL or SIGTERM, or call cluster.pause")
-        return self._end("cluster.kill", "killed", nodes, self._kill_host)
+        return self._end("cluster.kill", "killed", nodes, functools.partial(self._kill_host, peers=peers))
 
     def stop(self, *nodes: Names, grace_s: float = STOP_GRACE_S) -> ActiveFault:
         """End nodes in turn with SIGTERM, as an operator does, or the programs on client hosts.
@@ -423,11 +426,11 @@ class TestCluster:
     def _warn(self, sentence: str) -> None:
         self.activity.warnings.add(Notice(sentence, find_caller()))
 
-    def _kill_host(self, host: str) -> None:
+    def _kill_host(self, host: str, peers: Peers) -> None:
         if host in self.client_hosts:
             self._kill_applications(host)
         else:
-            self._injector.inject("kill", host)
+            self._injector.inject("kill", host, host=peers == "silence")
 
     def _stop_host(self, host: str, grace_s: float) -> None:
         if host in self.client_hosts:
@@ -453,6 +456,7 @@ class TestCluster:
         """Start dead nodes with their existing data, or restart the programs that have exited on client hosts.
 
         A role means the nodes that were killed or stopped in that role. ``flags`` are added for this start only.
+        After ``members.add(node, start=False)``, the node gets an empty disk, even if it was a member before.
         """
         hosts = self._resolve_former_victims("cluster.start", nodes, self._down_as)
         self._require_started("cluster.start", set(hosts).difference(self.inner.unstarted_members))
@@ -473,10 +477,11 @@ class TestCluster:
             self.activity.forced_ns = self.activity.forced_ns or time.monotonic_ns()
         self.inner.start_once_with(node, flags)
 
-    def restart(self, *nodes: Names, graceful: bool = False) -> None:
-        """Kill all these nodes, or ``stop`` them if ``graceful``. Then start them."""
+    def restart(self, *nodes: Names, graceful: bool = False, peers: Peers = "silence") -> None:
+        """Kill all these nodes as ``kill`` does, or ``stop`` them if ``graceful``. Then start them."""
+        check_peers("cluster.restart", peers)
         hosts = self._resolve_victims("cluster.restart", nodes, {})
-        end = self.stop if graceful else self.kill
+        end = self.stop if graceful else functools.partial(self.kill, peers=peers)
         end(host for host in hosts if host in self.client_hosts or self._is_running(host))
         self.start(hosts)
 

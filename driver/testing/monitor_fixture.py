@@ -13,6 +13,7 @@ from raftmon.monitor.control.client import MonitorClient, Rule
 from raftmon.monitor.rules.sources import PythonRule, Subject, is_python
 from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.util.mechanisms import Peers
 
 
 class TestMonitor(MonitorClient):
@@ -84,7 +85,7 @@ class TestMonitor(MonitorClient):
             with contextlib.suppress(InputError):  # the block has healed, replaced or removed the rule
                 self.remove(name)
 
-    def kill(self, node: str, name: str = "") -> None:
+    def kill(self, node: str, name: str = "", peers: Peers = "silence") -> None:
         """Raise InputError, because a test kills its nodes with ``cluster.kill``."""
         raise InputError(f"monitor.kill works only in raftmon run: call cluster.kill({node!r})")
 

@@ -22,6 +22,7 @@ from raftmon.monitor.rules.actions.kinds import Freeze, Kill, Pause
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util import syscalls
+from raftmon.setup.util.mechanisms import Peers
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _SIGNAL_PROCESS_GROUP = 4  # PIDFD_SIGNAL_PROCESS_GROUP, Linux 6.9
@@ -81,7 +82,7 @@ def start_ticks(pid: int) -> int:
 class NodeSignals:
     """Sends signals to nodes, if their pids will be reported (``possible``). A thread of its own calls ``on_act``.
 
-    ``silence`` is called with a node just before its kill, so that its peers do not see its connections close.
+    ``silence`` is called with a node just before its kill, if its peers shall not see its connections close.
     """
 
     def __init__(
@@ -180,8 +181,9 @@ class NodeSignals:
             return self._freeze(rule, packet_ns or 0)
 
         kills = isinstance(action, Kill)
+        peers = action.peers if isinstance(action, Kill) else None
         with self._lock:
-            if kills and not self.ended(node) and self._send(node, signal.SIGSTOP):
+            if peers == "silence" and not self.ended(node) and self._send(node, signal.SIGSTOP):
                 with contextlib.suppress(OSError, RaftmonError):  # it must not stay stopped
                     self._silence(node)
             if not self._send(node, signal.SIGKILL if kills else signal.SIGSTOP):
@@ -196,12 +198,12 @@ class NodeSignals:
             timer.start()
         return True
 
-    def kill(self, node: str, rule: str) -> None:
+    def kill(self, node: str, rule: str, peers: Peers = "silence") -> None:
         """Kill a node for a user's code, on any thread. Raises InputError if its process is not known."""
         if node not in self._pidfds:
             known = ", ".join(self._pidfds) or "none"
             raise InputError(f"rule {rule} cannot kill {node!r}: raftmon started no such node (available: {known})")
-        self.act(Kill(node), node, rule, packet_ns=None)
+        self.act(Kill(node, peers), node, rule, packet_ns=None)
 
     def _freeze(self, rule: str, packet_ns: int) -> bool:
         """Stop all nodes, and tell the program that will resume them. Return False if none is connected."""

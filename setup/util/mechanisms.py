@@ -3,6 +3,19 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Literal, cast, get_args
+
+from raftmon.setup.errors import InputError
+
+Peers = Literal["silence", "resets"]
+"""What the other nodes see of a kill: silence as when a host fails, or resets as when only a process crashes."""
+
+
+def check_peers(where: str, peers: object) -> Peers:
+    """Return the value of a kill's option ``peers``. Raises InputError, which begins with ``where``."""
+    if peers not in get_args(Peers):
+        raise InputError(f"{where}: peers={peers} is not known: use silence or resets")
+    return cast(Peers, peers)
 
 
 class Mechanism(StrEnum):

@@ -22,6 +22,7 @@ from raftmon.driver.run.faults.nodes import DutyCycle, KillFault, KillN, PauseFa
 from raftmon.driver.run.faults.versions import ApiFault, EnableDowngrade, RollingDowngrade, RollingUpgrade, Upgrade
 from raftmon.setup.disks.disk import OPERATIONS, DiskBehaviour
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.mechanisms import check_peers
 
 _SHORTEST_INTERVAL_S = 0.05
 _MAX_DIGITS = 30
@@ -70,10 +71,8 @@ def part(name: str, option: str, text: str) -> float:
     return share
 
 
-def _parse_is_silence(name: str, option: str, text: str) -> bool:
-    if text not in ("silence", "resets"):
-        raise InputError(f"--fault {name}: {option}={text} is not known: use silence or resets")
-    return text == "silence"
+def _parse_is_silence(name: str, _option: str, text: str) -> bool:
+    return check_peers(f"--fault {name}", text) == "silence"
 
 
 def _parse_disk_calls(name: str, text: str) -> tuple[str, ...]:
@@ -85,7 +84,9 @@ def _parse_disk_calls(name: str, text: str) -> tuple[str, ...]:
 
 
 HOW = {"how": FaultOption("drop", "drop (silence), reject (resets) or drop-at-sender (its own firewall)")}
-PEERS = {"peers": FaultOption("silence", "what the other nodes see: silence or resets", parse=_parse_is_silence)}
+PEERS = {
+    "peers": FaultOption("silence", "silence (a host fails) or resets (a process crashes)", parse=_parse_is_silence)
+}
 HOST = {"host": FaultOption("one", "the client host: one, all, holder or its name")}
 WHERE = FaultOption("all", "nodes whose links are affected", "nodes")
 NODE = {"node": FaultOption("follower", "the affected node", "node")}
@@ -97,7 +98,7 @@ BYTES = FaultOption(
 )
 _EVERY = {"every": FaultOption("", "repeat it after this time until the fault ends")}
 
-_VERBS: dict[str, tuple[Callable[[str, str], Fault], str]] = {
+_VERBS: dict[str, tuple[Callable[..., Fault], str]] = {
     "kill": (KillFault, "SIGKILL, restarted when the fault ends:"),
     "stop": (StopFault, "SIGTERM, restarted when the fault ends:"),
     "pause": (PauseFault, "SIGSTOP, SIGCONT when the fault ends:"),
@@ -111,6 +112,10 @@ def on_node(fault: Callable[[str, str], Fault], selector: str) -> Callable[..., 
     return lambda name: fault(name, selector)
 
 
+def _kill_factory(fault: Callable[..., Fault], selector: str) -> Callable[..., Fault]:
+    return lambda name, peers=True: fault(name, selector, host=peers)
+
+
 def node_kinds(names: tuple[str, ...]) -> dict[str, FaultKind]:
     """Return the faults such as ``kill-leader`` and ``pause-n2``: each verb with each selector and node name."""
     kinds = {}
@@ -118,9 +123,11 @@ def node_kinds(names: tuple[str, ...]) -> dict[str, FaultKind]:
         needs_leader = selector in ROLES
         for verb, (fault, summary) in _VERBS.items():
             name = f"{verb}-{selector}"
+            kills = verb in ("kill", "restart")
             kinds[name] = FaultKind(
-                on_node(fault, selector),
+                _kill_factory(fault, selector) if kills else on_node(fault, selector),
                 f"{summary} {selector}",
+                PEERS if kills else {},
                 random=name in _RANDOM_NODE_FAULTS,
                 leader=needs_leader,
                 hard="" if verb == "pause" else CRASH,
@@ -432,7 +439,7 @@ FAULTS: dict[str, FaultKind] = {
     ),
     "rate-limit": links("limits the bandwidth of every link", "rate {rate}", rate="512kbit: bits a second"),
     "leader": FaultKind(
-        lambda name, peers: KillFault(name, "leader", host=peers),
+        _kill_factory(KillFault, "leader"),
         "reckon's: SIGKILL of the leader half-way through the run, never restarted",
         PEERS,
         window=(0.5, 1.0),
@@ -440,7 +447,7 @@ FAULTS: dict[str, FaultKind] = {
         hard=CRASH,
     ),
     "leader-recovery": FaultKind(
-        lambda name, peers: KillFault(name, "leader", host=peers),
+        _kill_factory(KillFault, "leader"),
         "reckon's: SIGKILL of the leader, restarted after a third of the run",
         PEERS,
         leader=True,

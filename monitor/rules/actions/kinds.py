@@ -12,7 +12,7 @@ from math import isfinite
 from typing import Any, ClassVar, Literal
 
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.mechanisms import Mechanism
+from raftmon.setup.util.mechanisms import Mechanism, Peers, check_peers
 
 MAX_MS = 3_600_000  # an hour
 
@@ -314,11 +314,18 @@ def _check_field(name: str, value: object) -> int | bytes:
 
 @dataclass(frozen=True, slots=True)
 class Kill(Action):
-    """Send SIGKILL to a node (or ``source`` or ``target`` of the link) immediately. The matched packet passes."""
+    """Send SIGKILL to a node (or ``source`` or ``target`` of the link) immediately. The matched packet passes.
+
+    Its ``peers`` see ``silence``, as if the host had failed, or ``resets``, as if only the process had crashed.
+    """
 
     mechanism: ClassVar[Mechanism] = Mechanism.KILL
     once: ClassVar[bool] = True
     node: str
+    peers: Peers = "silence"
+
+    def __post_init__(self) -> None:
+        check_peers("kill", self.peers)
 
 
 @dataclass(frozen=True, slots=True)

@@ -157,6 +157,15 @@ def _parse_node(cursor: Cursor) -> str:
     return next(iter(names))
 
 
+def _parse_kill(cursor: Cursor, _word: str) -> kinds.Action:
+    """Parse what follows ``kill``: ``n3 [peers=resets]``."""
+    options: dict[str, Any] = {"node": _parse_node(cursor)}
+    if cursor.accept("peers"):
+        cursor.accept("=")
+        options["peers"] = cursor.expect_text("silence", "resets")
+    return kinds.Kill(**options)
+
+
 def _parse_pause(cursor: Cursor, _word: str) -> kinds.Action:
     node = _parse_node(cursor)
     return kinds.Pause(node, cursor.time_ms() if cursor.here.kind == "number" and cursor.here.unit != "%" else None)
@@ -256,10 +265,10 @@ PACKET_ACTIONS: tuple[RuleWord[kinds.Action], ...] = (
         },
     ),
     RuleWord(
-        "kill n3, kill source, kill leader",
+        "kill n3, kill source, kill leader [peers=resets]",
         "kills a node at once (SIGKILL), the first time it matches; what matched passes",
-        lambda cursor, _word: kinds.Kill(_parse_node(cursor)),
-        {kinds.Kill: lambda x: f"kill {_write_node(x.node)}"},
+        _parse_kill,
+        {kinds.Kill: lambda x: f"kill {_write_node(x.node)}" + ("" if x.peers == "silence" else f" peers={x.peers}")},
     ),
     RuleWord(
         "pause n3 [2s]",
