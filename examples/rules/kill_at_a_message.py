@@ -26,6 +26,6 @@ def message(view: MessageView) -> Action | None:
 
 def packet(view: PacketView) -> Action | Verdict | None:
     if task is not None and victim in (view.source, view.target):
-        # work() starts the task once, and drops the packet. Afterwards, the dead node's resets are dropped too.
+        # work() starts the task once, and drops the packet. So nothing passes until the node is dead.
         return drop() if task.ended else work(task)
     return None
