@@ -74,6 +74,7 @@ class NodeActRow(TypedDict):
     rule: str
     packet_ns: int
     done_ns: int
+    peers: NotRequired[str | None]
 
 
 class RuleWork(StrEnum):

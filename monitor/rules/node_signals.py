@@ -49,7 +49,7 @@ class NodeAct:
     """A signal that was sent. ``what`` is killed, paused, resumed or frozen.
 
     The causing packet came at ``packet_ns``, and the signal was sent at ``done_ns`` (CLOCK_MONOTONIC). They are equal
-    if no packet caused it.
+    if no packet caused it. Only a kill has ``peers``.
     """
 
     node: str
@@ -57,6 +57,7 @@ class NodeAct:
     rule: str
     packet_ns: int
     done_ns: int
+    peers: Peers | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,7 +191,7 @@ class NodeSignals:
                 return False
             done_ns = time.monotonic_ns()
             caused_ns = done_ns if packet_ns is None else packet_ns
-            self._report(NodeAct(node, "killed" if kills else "paused", rule, caused_ns, done_ns))
+            self._report(NodeAct(node, "killed" if kills else "paused", rule, caused_ns, done_ns, peers))
 
         if isinstance(action, Pause) and action.ms is not None:
             timer = threading.Timer(action.ms / 1000, self._resume, (node, self._pids[node], rule))

@@ -196,7 +196,9 @@ class NodeHalted(NodeEvent):
 
 @_event("node killed")
 class NodeKilled(NodeHalted):
-    """The driver has ended a node with SIGKILL."""
+    """The driver has ended a node with SIGKILL. ``peers`` is what the others saw: ``silence`` or ``resets``."""
+
+    peers: str | None = None
 
 
 @_event("node lost power")
@@ -276,12 +278,16 @@ class NodeDataChanged(NodeEvent):
 
 @_event("node-{what}-by-rule", "warning")
 class RuleSignalled(NodeEvent):
-    """The monitor sent a signal at ``done_ns`` for a packet of ``packet_ns``. ``what`` is one of ``_SIGNALS``."""
+    """The monitor sent a signal at ``done_ns`` for a packet of ``packet_ns``. ``what`` is one of ``_SIGNALS``.
+
+    A kill has ``peers``, as ``NodeKilled`` does.
+    """
 
     what: str
     rule: str
     packet_ns: int
     done_ns: int
+    peers: str | None = None
 
     @property
     def event_name(self) -> str:

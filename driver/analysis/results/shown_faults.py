@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple, cast
 
+from raftmon.adapters.hooks import POWER_CUT
 from raftmon.driver.analysis.account.record import MOMENT_NS
 from raftmon.driver.analysis.faults import ActedFault, InForce, list_faults
 from raftmon.driver.analysis.incidents.record import Incident
@@ -16,6 +17,7 @@ from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted, format_duration
 from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.stored_counters import StoredCounters
+from raftmon.setup.util.events import NodeKilled, RuleSignalled
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
 
@@ -25,11 +27,15 @@ _OF_CUTS = frozenset({Mechanism.KILL, Mechanism.PAUSE, Mechanism.LOSS})
 
 
 class ShownFault(NamedTuple):
-    """A fault or a rule in the summary and the report. ``row`` is its record in results.json, or else empty."""
+    """A fault or a rule in the summary and the report. ``row`` is its record in results.json, or else empty.
+
+    ``remark`` follows its description, and says which kind of kill it was.
+    """
 
     fault: ActedFault
     period: InForce
     row: Mapping[str, Any]
+    remark: str = ""
 
     @property
     def length(self) -> str:
@@ -75,14 +81,25 @@ def list_shown_faults(results: StoredResults, log: RunLog) -> list[ShownFault]:
         edges_ns = (period.start_ns, NEVER if fault.ends_with_hit else period.stop_ns or NEVER)
         is_timed_rule = fault.name.startswith("rule ") and any(began_ns + MOMENT_NS < ns < ended_ns for ns in edges_ns)
         if fault in rows or (is_timed_rule and not fault.is_setup):
-            shown.append(ShownFault(fault, period, rows.get(fault, {})))
+            row = rows.get(fault, {})
+            has_choice = row.get("hard") != POWER_CUT and Mechanism.MEMBERS not in fault.mechanisms
+            shown.append(ShownFault(fault, period, row, _describe_kills(fault, log) if has_choice else ""))
     return shown
+
+
+def _describe_kills(fault: ActedFault, log: RunLog) -> str:
+    """Return what the other nodes saw of a fault's first kill. Empty if it had none, or if the run does not say."""
+    for halt in log.downtimes if fault.kills or not fault.mechanisms else ():
+        is_own = any(cut.ends == {halt.node} and cut.stop_ns == halt.stop_ns for cut in fault.cuts)
+        if is_own and isinstance(halt.cause, NodeKilled | RuleSignalled) and halt.cause.peers:
+            return f"; peers saw {halt.cause.peers}"
+    return ""
 
 
 def describe_lateness(faults: Sequence[ShownFault], began_ns: int) -> str:
     """Return which scheduled fault began latest after its time, or an empty text if all were punctual."""
     late = []
-    for fault, period, row in faults:
+    for fault, period, row, _ in faults:
         start_s, stop_s = row.get("planned_s") or (0, 0)
         late_ms = (period.start_ns - began_ns) / 1e6 - start_s * 1000
         if stop_s and not row.get("when") and late_ms > _LATE_MS:

@@ -480,12 +480,12 @@ FAULTS: dict[str, FaultKind] = {
         hard=DAMAGE,
     ),
     "wal-truncate": FaultKind(
-        wal_damage, "SIGKILL, truncate the write-ahead log, restart", {**NODE, "bytes": BYTES}, hard=DAMAGE
+        wal_damage, "SIGKILL, truncate the write-ahead log, restart", {**NODE, "bytes": BYTES, **PEERS}, hard=DAMAGE
     ),
     "wal-flip": FaultKind(
         wal_damage,
         "SIGKILL, flip a bit at the end of the write-ahead log, restart",
-        {**NODE, "bytes": BYTES},
+        {**NODE, "bytes": BYTES, **PEERS},
         hard=DAMAGE,
     ),
     "wal-unsynced": FaultKind(
@@ -502,6 +502,7 @@ FAULTS: dict[str, FaultKind] = {
             **NODE,
             "file": FaultOption("*", "file of the data folder; * and ? are wildcards"),
             "byte": FaultOption("", "offset of the byte (by default any that was written)", parse=whole_if_given),
+            **PEERS,
         },
         hard=DAMAGE,
     ),

@@ -22,7 +22,7 @@ from raftmon.adapters.capabilities import WriteAheadLog
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.cluster.first_act import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, select
-from raftmon.driver.run.faults.nodes import KillFault, NodeFault, Restart
+from raftmon.driver.run.faults.nodes import KillFault, NodeFault, Restart, kill_node
 from raftmon.setup.disks.disk import DiskBehaviour, why_not
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import InputError, RaftmonError
@@ -208,11 +208,12 @@ class DamagedFile(OnNodes):
 
     ``file`` is a pattern of files in the data folder, of which the largest is damaged, or None for the write-ahead log.
     ``harm(path, end, random)`` damages the written part, which ends at ``end``. It returns the inverted bit, or a
-    description of another damage.
+    description of another damage. ``host`` is that of ``KillFault``.
     """
 
-    def __init__(self, name: str, node: str, harm: Harm, file: str | None = None) -> None:
+    def __init__(self, name: str, node: str, harm: Harm, file: str | None = None, *, host: bool = True) -> None:
         super().__init__(name, node)
+        self._kills_host = host
         self._harm = harm
         self._file_pattern = file  # None for the write-ahead log
         self._noun = "log" if file is None else "file"
@@ -233,7 +234,7 @@ class DamagedFile(OnNodes):
         if node not in target.alive():
             raise Unavailable(f"{node} is dead already")
         self._node = node
-        target.kill(node)
+        kill_node(target, node, host=self._kills_host)
 
         path, end = self._choose_file(target, node)
         is_log = self._file_pattern is None
@@ -326,16 +327,16 @@ class DamagedFile(OnNodes):
             self._damage.restore()
 
 
-def wal_damage(name: str, node: str, bytes: int | None = None) -> DamagedFile:
+def wal_damage(name: str, node: str, bytes: int | None = None, peers: bool = True) -> DamagedFile:
     """Return the fault that damages the last ``bytes`` bytes of a node's log."""
     damage, default = _DAMAGE[name]
     count = default if bytes is None else bytes
     if count < 1:
         raise InputError(f"--fault {name}: bytes is {count}: give at least 1")
-    return DamagedFile(name, node, lambda path, end, random: damage(path, end, random, count))
+    return DamagedFile(name, node, lambda path, end, random: damage(path, end, random, count), host=peers)
 
 
-def bit_flip(name: str, node: str, file: str, byte: int | None) -> DamagedFile:
+def bit_flip(name: str, node: str, file: str, byte: int | None, peers: bool = True) -> DamagedFile:
     """Return the fault that inverts one bit of ``byte`` (an offset), or of any written byte."""
     parts = PurePosixPath(file).parts
     if not parts or file.startswith("/") or ".." in parts:
@@ -348,7 +349,7 @@ def bit_flip(name: str, node: str, file: str, byte: int | None) -> DamagedFile:
             raise Unavailable(f"{path.name} has {end} written bytes: there is no byte {byte}")
         return flip(path, end=byte + 1, random=random, count=1)
 
-    return DamagedFile(name, node, harm, file)
+    return DamagedFile(name, node, harm, file, host=peers)
 
 
 class _OnDisks(NodeFault):

@@ -44,6 +44,20 @@ def test_a_kill_and_a_pause_are_told_with_their_times(tmp_path: Path) -> None:
     assert told == [(2, "killed n1", "to the end"), (3, "paused n2", "for 1.0 s")]
 
 
+def test_each_kill_says_what_the_peers_saw_if_the_run_has_recorded_it(tmp_path: Path) -> None:
+    by_rule = {"what": "killed", "rule": "r1", "packet_ns": 13 * S, "done_ns": 13 * S}
+    run, facts = session(
+        tmp_path,
+        [
+            {"event": "node killed", "node": "n1", "time_ns": 12 * S, "peers": "silence"},
+            {"event": "node killed by rule", "node": "n2", "time_ns": 13 * S, "peers": "resets", **by_rule},
+            {"event": "node killed", "node": "n3", "time_ns": 14 * S},
+        ],
+    )
+    remarks = [shown.remark for shown in list_shown_faults(facts.to_json(), run.read_log())]
+    assert remarks == ["; peers saw silence", "; peers saw resets", ""]
+
+
 def test_what_a_fault_did_is_not_told_twice(tmp_path: Path) -> None:
     fault = {"name": "kill-leader", "start_ns": 11 * S, "in_force_ns": 1, "completed_ns": 13 * S}
     facts = RunFacts(began_ns=9 * S, faults=[fault])

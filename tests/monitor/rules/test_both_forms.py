@@ -27,7 +27,7 @@ ON_BOTH = {
     "delay 100ms 20ms 90%": lambda: rules.delay(100, 20, correlation=0.9),
     "delay 100ms 20ms 50% pareto unordered": lambda: rules.delay(100, 20, "pareto", False, 0.5),
     "duplicate 3 gap 5ms": lambda: rules.duplicate(3, 5),
-    "kill n3": lambda: rules.kill("n3"),
+    "kill n3 peers=resets": lambda: rules.kill("n3", "resets"),
     "pause source 2s": lambda: rules.pause("source", 2000),
 }
 ON_PACKETS = {
