@@ -64,7 +64,7 @@ def test_a_fault_without_an_end_lasts_as_long_as_clients_work():
         ("kill-leader@5s", "write NAME, NAME@10s..20s"),
         ("slow-links(delay)", "the option 'delay' has no value"),
         ("cut(n1,n2)", "'n2' is not an option with a value"),
-        ("kill-leader(n1)", "'n1' is not an option with a value: this fault has no options"),
+        ("pause-leader(n1)", "'n1' is not an option with a value: this fault has no options"),
         ("partition-random-halves", "unknown fault 'partition-random-halves': here it is halves"),
         ("kill(n1)@5s..6s", "unknown fault 'kill': here it is kill-leader, kill-one or kill-n1"),
         ("/no/such/schedule.toml", "cannot be read"),
@@ -122,8 +122,8 @@ def test_every_fault_of_the_catalogue_can_be_made():
 def test_unknown_options_are_refused_with_those_there_are():
     with pytest.raises(InputError, match="slow-links has no option 'speed'; it has delay, jitter, where"):
         make_fault("slow-links", {"speed": "1"}, NODES)
-    with pytest.raises(InputError, match="kill-leader has no option 'how'; it has none"):
-        make_fault("kill-leader", {"how": "drop"}, NODES)
+    with pytest.raises(InputError, match="pause-leader has no option 'how'; it has none"):
+        make_fault("pause-leader", {"how": "drop"}, NODES)
     with pytest.raises(InputError, match="how=shout is not known"):
         make_fault("halves", {"how": "shout"}, NODES)
 
