@@ -172,6 +172,19 @@ def test_the_first_message_can_show_a_change_from_the_assumed_leader(sender: str
     assert armed.fired == fires
 
 
+@pytest.mark.parametrize(("followed", "changed", "fires"), [("a", "a", True), ("a", "b", False), (None, "b", True)])
+def test_only_a_change_within_one_group_is_a_change_of_the_leader(followed, changed, fires) -> None:
+    watch = TriggerWatch()
+    armed = watch.arm(parse_trigger("leader changes", NAMES), 0)
+    if followed:
+        watch.assume_leader("n1", 1, followed)
+    for sender, term, group in (("n1", 1, "a"), ("n2", 5, "b")):
+        watch.feed(Link(sender, "n4"), MessageHead("MsgHeartbeat", "spliced", term=term, group=group), 1 * MS)
+    assert not armed.fired
+    watch.feed(Link("n3", "n4"), MessageHead("MsgHeartbeat", "spliced", term=6, group=changed), 2 * MS)
+    assert armed.fired == fires
+
+
 def test_the_table_in_the_docs_has_every_trigger_and_no_other() -> None:
     text = (Path(__file__).parents[3] / "docs" / "rules.md").read_text().split("## Triggers\n")[1].split("\n## ")[0]
     table = re.findall(r"^\| `([^`]+)` \| (.+) \|$", text, re.MULTILINE)

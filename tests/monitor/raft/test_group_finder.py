@@ -12,6 +12,7 @@ import pytest
 from raftmon.driver.analysis.results.wire import Invariants
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
+from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.view import ACK, SYN
 from raftmon.monitor.raft import group_finder
 from raftmon.monitor.raft.codecs.table import all_codecs
@@ -20,6 +21,7 @@ from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.message_sink import MessageRecord
 from raftmon.setup.errors import InputError
 from raftmon.systems import raft_by_names
+from tests.monitor.raft.wire import DATA
 
 NODES = (1, 2, 3)
 NAMES = {f"10.0.0.{node}": f"n{node}" for node in NODES}
@@ -234,6 +236,18 @@ def test_the_file_can_say_that_there_is_one_group(tmp_path):
     play(network, (1, 2))
     result, leaders = network.judge()
     assert (result.valid, list(leaders)) == (Valid.NO, [""])
+
+
+def test_the_own_transport_of_hashicorp_raft_may_have_a_port_per_group(tmp_path):
+    """The capture has three groups on three nodes, one of which is killed."""
+    path = tmp_path / "messages.sqlite"
+    record = MessageRecord(path, live=False)
+    for packet in read_capture(DATA / "groups" / "hashicorp-raft-1.7.3.pcap.gz"):
+        record.packet(packet.number, packet.time_ns, packet.data, None, None)
+    summary = record.finish()
+    assert (summary["violations"], summary["doubts"]) == (0, [])
+    with contextlib.closing(open_store(path)) as wire:
+        assert sorted(cluster_now(wire)) == ["9001", "9002", "9003"]
 
 
 @pytest.mark.parametrize("setting", ["range_id", "path", "port % 0", "port and", 2])

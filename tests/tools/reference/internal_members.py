@@ -16,6 +16,7 @@ INTERNAL_MEMBERS = {
         __init__ create star inspect_restored codecs monitor_pid why_monitor_died check_alive show_rule_output
         start_guard describe_hindrance lift_user_rules restore_user_rules begin_clock acts start_requested revive
         find_removal_ns deaths take_deaths stayed_down restarted spawn list_voters
+        find_busiest_group
         find_leader arm armed find_hit_links message_reach silence_hosts start_once_with program application_hosts
     """,
     # raftmon.rules
@@ -35,6 +36,6 @@ INTERNAL_MEMBERS = {
     "TestMembers": "__init__",
     "TestMonitor": "__init__ close node begin take_acts kill start stop",
     "TestRaft": "__init__ close heal_at_end list_unread_types need_all_read need_connected need_asked "
-    "cut_disk describe_power_cuts",
+    "cut_disk describe_power_cuts choose_group_of_keys",
 }
 """By class, the members' names with spaces between them. They are also left out in its subclasses."""

@@ -11,11 +11,14 @@ import pytest
 
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Leadership
+from raftmon.driver.run.cluster.group_choice import choose_group
 from raftmon.driver.run.cluster.leadership import STATUS, WIRE, LeaderFinder, LeaderSeen, WireRecord, newest_leader
+from raftmon.monitor.message_rules.triggers import TriggerWatch
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.monitor.raft.tracker import Tracker
-from raftmon.monitor.recorder.leader_board import BoardWriter, LinkHeads
+from raftmon.monitor.recorder.leader_board import BoardWriter, LeaderView, LinkHeads
+from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Host, Link, Topology
 
 S = 1_000_000_000
@@ -103,11 +106,32 @@ def test_a_leader_is_silent_in_the_time_of_a_record_that_is_late(tmp_path: Path)
     assert asked.leader(ALL) == ("n1", 2, WIRE), "read since the recorder last said how far it is"
 
 
-def test_several_groups_have_no_one_leader(tmp_path: Path) -> None:
-    record = Record(tmp_path / "m.sqlite")
-    record.add(1 * S, "MsgHeartbeat", "n1", 2, "_meta_")
-    record.add(1 * S, "MsgHeartbeat", "n2", 2, "S-R3F-x")
-    assert WireRecord(tmp_path / "m.sqlite", lambda: 1 * S).leader(ALL) is None
+def record_two_groups(folder: Path) -> None:
+    record = Record(folder / "m.sqlite")
+    record.store.set_meta({"busiest_group": "b"})
+    record.add(time.monotonic_ns() + 600 * S, "MsgHeartbeat", "n1", 7, "a")
+    record.add(time.monotonic_ns() + 600 * S, "MsgHeartbeat", "n2", 2, "b")
+
+
+def test_the_leader_is_that_of_the_named_group_or_else_of_the_busiest(tmp_path: Path) -> None:
+    record_two_groups(tmp_path)
+    finder = Finder(object(), ["n1", "n2", "n3"], tmp_path)
+    assert (finder.leader(), finder.find_busiest_group()) == ("n2", "b")
+    with choose_group("a"), choose_group(None) as choice:
+        assert (finder.leader(), choice.found) == ("n1", "leader of group a: n1")
+    with choose_group("c"), pytest.raises(InputError, match=r"no Raft group c \(named groups: a, b\)"):
+        finder.leader()
+
+    view = LeaderView(tmp_path / "m.sqlite", TriggerWatch(), ("n1", "n2", "n3"))
+    assert (view.now(), view.now("a"), view.now("c")) == (("n2", ()), ("n1", ()), None)
+
+
+def test_an_adapter_that_knows_its_leader_decides_unless_a_group_is_named(tmp_path: Path) -> None:
+    record_two_groups(tmp_path)
+    finder = Finder(Asked({"n1": None, "n2": None, "n3": Leadership(True, 1)}), ["n1", "n2", "n3"], tmp_path)
+    assert (finder.leader(), finder.find_busiest_group()) == ("n3", "")
+    with choose_group("a"):
+        assert finder.leader() == "n1"
 
 
 def test_a_record_that_cannot_be_read_is_no_witness_and_no_failure(tmp_path: Path) -> None:
