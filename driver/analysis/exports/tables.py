@@ -5,6 +5,7 @@ The rows are plain values, CSV or Parquet files, or pandas data frames for noteb
 
 from __future__ import annotations
 
+import contextlib
 import csv
 import itertools
 import sqlite3
@@ -16,13 +17,9 @@ from typing import Any
 
 import orjson
 
-from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS, format_row
-from raftmon.driver.analysis.messages.query import MessageQuery
-from raftmon.driver.analysis.messages.selection import list_messages
-from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.history import NEVER, OUTCOMES
-from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run, json_objects
 from raftmon.monitor.raft.database.reading import open_messages
@@ -67,6 +64,8 @@ class RunRows:
         if not self.folder.history.exists():
             return
 
+        from raftmon.driver.histories.readers.formats import read_history  # slow to import, and messages need none
+
         columns = read_history(self.folder.path).columns
         began_ns = self.folder.zero_ns()
         for row in range(len(columns)):
@@ -88,17 +87,13 @@ class RunRows:
 
     def messages(self) -> Iterator[tuple[Any, ...]]:
         """Yield rows of ``MESSAGE_COLUMNS`` in recorded order. Raises RaftmonError if the database cannot be read."""
-        path = self.folder.messages
-        if not path.exists():
+        if not self.folder.messages.exists():
             return
-        try:
-            with open_messages(path) as record:
-                began_ns = self.folder.zero_ns()
-                query = f"SELECT time_ns, {', '.join(MESSAGE_COLUMNS[1:])} FROM messages ORDER BY id"
-                for time_ns, *rest in record.execute(query):
-                    yield ((time_ns - began_ns) / 1e9, *rest)
-        except sqlite3.Error as error:
-            raise RaftmonError(f"{path} cannot be read: {error}") from error
+        with _read_messages(self.folder) as record:
+            began_ns = self.folder.zero_ns()
+            query = f"SELECT time_ns, {', '.join(MESSAGE_COLUMNS[1:])} FROM messages ORDER BY id"
+            for time_ns, *rest in record.execute(query):
+                yield ((time_ns - began_ns) / 1e9, *rest)
 
     def events(self) -> Iterator[tuple[Any, ...]]:
         """Yield rows of ``EVENT_COLUMNS`` from events.jsonl. Lines that are incomplete or have no time are left out."""
@@ -129,6 +124,16 @@ class RunRows:
             if (start_ns := in_force_ns(fault)) is not None:
                 end_ns = fault.get("stop_ns") or results.get("ended_ns") or start_ns
                 yield number, {**fault, "start_ns": start_ns}, end_ns
+
+
+@contextlib.contextmanager
+def _read_messages(folder: RunFolder) -> Iterator[sqlite3.Connection]:
+    """Open a run's messages for a block. Raises RaftmonError if they cannot be read."""
+    try:
+        with open_messages(folder.messages) as record:
+            yield record
+    except sqlite3.Error as error:
+        raise RaftmonError(f"{folder.messages} cannot be read: {error}") from error
 
 
 def text_of(value: Any) -> str | None:
@@ -256,12 +261,16 @@ class LoadedRun:
 
         It also has the columns of ``raftmon messages --format csv``, such as ``from``, ``index`` and ``arrival``.
         """
-        frame = self._frame("messages")
-        listed = _list_as_csv(self.rows.folder, len(frame)) if len(frame) else []
-        for position, column in enumerate(CSV_COLUMNS):
-            if column not in frame:
-                frame[column] = [row[position] for row in listed]
-        return frame
+        pandas = _import_pandas()
+        columns = list(dict.fromkeys((*MESSAGE_COLUMNS, *CSV_COLUMNS)))
+        folder = self.rows.folder
+        if not folder.messages.exists():
+            return pandas.DataFrame([], columns=columns)
+
+        from raftmon.driver.analysis.exports.message_frame import read_frame  # it needs pandas
+
+        with _read_messages(folder) as record:
+            return read_frame(record, folder)[columns]
 
     @cached_property
     def events(self) -> Any:
@@ -269,22 +278,15 @@ class LoadedRun:
         return self._frame("events")
 
     def _frame(self, name: str) -> Any:
-        try:
-            import pandas
-        except ImportError as error:
-            raise InputError("data frames need pandas: pip install pandas") from error
-        return pandas.DataFrame(list(self.rows.table(name)), columns=list(TABLES[name]))
+        return _import_pandas().DataFrame(list(self.rows.table(name)), columns=list(TABLES[name]))
 
 
-def _list_as_csv(folder: RunFolder, count: int) -> list[list[Any]]:
-    """Return the row of ``raftmon messages --format csv`` for each of the first recorded messages."""
-    with open_messages(folder.path) as record:
-        source = MessageSource(record, folder.path, folder.packets if folder.packets.exists() else None)
-        listing = list_messages(source, MessageQuery(), note=lambda _text: None)
-        rows = {message["id"]: format_row(message) for message in listing.messages}
-        numbers = record.execute("SELECT id FROM messages ORDER BY id LIMIT ?", (count,))
-        # The listing lacks the messages whose channel an interrupted recorder has not stored.
-        return [rows.get(number, [None] * len(CSV_COLUMNS)) for (number,) in numbers]
+def _import_pandas() -> Any:
+    try:
+        import pandas
+    except ImportError as error:
+        raise InputError("data frames need pandas: pip install pandas") from error
+    return pandas
 
 
 def load(run: str | Path | None = None, store: str | Path = "store") -> LoadedRun:

@@ -1,9 +1,11 @@
 """What is written for other tools is what those tools read, and says what the run's own files say."""
 
+import contextlib
 import csv
 import io
 import itertools
 import shutil
+import sqlite3
 import subprocess
 import zipfile
 from pathlib import Path
@@ -221,6 +223,37 @@ def test_the_data_frame_of_messages_has_the_columns_of_the_csv(folder, capsys):
     expected = [{name: text for name, text in row.items() if name not in TABLES["messages"]} for row in printed]
     assert list(csv.DictReader(io.StringIO(added.to_csv(index=False)))) == expected
     assert set(empty.columns) >= set(printed[0])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "change",
+    [
+        "messages SET arrival = 'late', late_ns = 1000000 * id",
+        "messages SET delivered = 0, action = 'drop'",
+        "messages SET copies_ns = json_array(1000000 * id)",
+        "messages SET reject = 1",
+        "messages SET kind = 'MsgVote'",
+        "messages SET snapshot_index = id",
+        "messages SET verdict = 'marked', grp = 'other'",
+        "entries SET value = x'31'",
+        "entries SET key = 'other'",
+    ],
+)
+def test_messages_that_differ_in_one_field_are_worded_apart(change, folder, capsys):
+    pytest.importorskip("pandas")
+    (folder.path / "messages.sqlite").unlink()
+    decode_capture(DATA / "etcd-3.4.23-head.pcap.gz", folder.path / "messages.sqlite")
+    with contextlib.closing(sqlite3.connect(folder.messages)) as record, record:
+        number = "id" if change.startswith("messages") else "message"
+        assert record.execute(f"UPDATE {change} WHERE {number} % 2").rowcount
+    assert main(["messages", str(folder.path), "--format", "csv"]) == 0
+    printed = list(csv.DictReader(io.StringIO(capsys.readouterr().out)))
+
+    frame = raftmon.load(folder.path).messages.fillna({"description": "", "arrival": ""})
+
+    for column in ("description", "arrival"):
+        assert list(frame[column]) == [row[column] for row in printed]
 
 
 @pytest.mark.slow
