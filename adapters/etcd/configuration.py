@@ -113,6 +113,14 @@ class EtcdConfiguration:
         has_flag = any(setting.name == "heartbeat-interval" for setting in self._flags)
         return has_flag or (self.heartbeat_ms, self.election_ms) != (HEARTBEAT_MS, ELECTION_MS)
 
+    def check_timers(self) -> None:
+        """Raise InputError if etcd would refuse the timers. A test may give a single node such timers on purpose."""
+        if not 5 * self.heartbeat_ms <= self.election_ms <= 50_000 and not self._options.get("node_flags"):
+            raise InputError(
+                f"etcd's heartbeat interval is {self.heartbeat_ms} ms and its election timeout {self.election_ms} ms: "
+                "give an election timeout (election_ms) of at least 5 heartbeats (heartbeat_ms), and at most 50 s"
+            )
+
     def _read_milliseconds(self, name: str, default: int) -> int:
         if (setting := self.used.get(name)) is None:
             return default

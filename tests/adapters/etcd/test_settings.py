@@ -202,3 +202,11 @@ def test_what_needs_messages_is_refused_only_with_tls(wish):
     make_plan(config)
     with pytest.raises(InputError, match="use TLS"):
         make_plan(replace(config, options={"tls": "peers"}))
+
+
+@pytest.mark.parametrize("election_ms", [999, 50_001])
+def test_timers_that_etcd_would_refuse_are_bad_input(election_ms, tmp_path):
+    options = {"config": [f"--election-timeout={election_ms}"], "heartbeat_ms": 200}
+    with pytest.raises(InputError, match=f"200 ms and its election timeout {election_ms} ms"):
+        make_command(options, tmp_path)
+    assert "--election-timeout=1000" in make_command({"heartbeat_ms": 200}, tmp_path).argv
