@@ -85,9 +85,8 @@ def default_sink(config: MonitorConfig) -> MessageSink | None:
         locate_messages(Path(config.folder)),
         names_by_address(config.hosts),
         wall_offset_ns=config.wall_offset_ns,
-        # Clients' packets are recorded only while a rule names them. Their gaps would count as gaps between nodes.
-        skipped_hosts=find_client_hosts(config) if config.wanted_clients else (),
-        client_hosts=find_client_hosts(config),
+        # Clients send no Raft messages. Their TLS and the gaps in their packets would count as those of nodes.
+        skipped_hosts=find_client_hosts(config),
         codecs=asked_first(config.decode, all_codecs(config.codecs)),
     )
 

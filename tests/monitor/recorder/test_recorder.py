@@ -10,7 +10,9 @@ from scapy.packet import Raw
 
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.packets.addresses import AddressBook
-from raftmon.monitor.recorder.pipe import NO_LINK, NOBODY, PipeFrame, encode
+from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.reading import open_messages
+from raftmon.monitor.recorder.pipe import NO_LINK, NOBODY, PipeFrame, RecordedPacket, encode
 from raftmon.monitor.recorder.recorder import PcapngFile, Recorder, default_sink
 from raftmon.setup.topology import Link, Topology
 
@@ -176,6 +178,21 @@ def test_a_folder_that_cannot_be_written_is_said_in_a_sentence(tmp_path):
 def test_without_a_codec_nothing_is_decoded(tmp_path):
     one = MonitorConfig.of_topology(Topology.star(2), tmp_path, monotonic_ns=1, wall_ns=1)
     assert default_sink(one) is None
+
+
+@pytest.mark.parametrize(("source", "tls_is_counted"), [("c1", False), ("n2", True)])
+def test_the_tls_of_clients_hides_no_message(source, tls_is_counted, tmp_path):
+    topology = Topology.star(2)
+    sink = default_sink(MonitorConfig.of_topology(topology, tmp_path, monotonic_ns=1, wall_ns=1, decode="etcd"))
+    segment = IP(src=topology.host(source).address, dst="10.77.1.2") / TCP(dport=2380, flags="S", seq=0)
+    sink.packet(RecordedPacket(1, 1, Link(source, "n1"), bytes(segment), "", True, None))
+    segment[TCP].flags, segment[TCP].seq = "A", 1
+    hello = b"\x16\x03\x01\x00\x40\x01" + bytes(63)
+    sink.packet(RecordedPacket(2, 2, Link(source, "n1"), bytes(segment / Raw(hello)), "", True, None))
+    sink.close()
+
+    with open_messages(tmp_path) as record:
+        assert bool(read_meta(record)["counters"]["tls_bytes"]) == tls_is_counted
 
 
 class FullDisk(PcapngFile):
