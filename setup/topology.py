@@ -105,12 +105,14 @@ class Topology:
     """The nodes and client hosts of one run. ``spares`` are hosts for nodes that join later.
 
     If ``established`` is true, the cluster already exists: a node that starts with an empty data folder joins it.
+    ``round_trip_s`` is twice the longest latency of a link, with its jitter. Faults and users' rules do not count.
     """
 
     nodes: tuple[Host, ...]
     clients: tuple[Host, ...] = ()
     spares: tuple[Host, ...] = ()
     established: bool = False
+    round_trip_s: float = 0.0
 
     @classmethod
     def star(cls, nodes: int, client_hosts: int = 1, *, transparent: bool = False) -> Topology:
@@ -139,6 +141,13 @@ class Topology:
         wanted = set(names)
         members = tuple(host for host in (*self.nodes, *self.spares) if host.name in wanted)
         return replace(self, nodes=members, spares=(), established=True)
+
+    def allow_for_latency(self, limit_s: float, round_trips: int = 6) -> float:
+        """Return a time limit that suffices without latency, plus the time of so many round trips.
+
+        The default is enough to connect to a follower, and for a request that it forwards to the leader.
+        """
+        return limit_s + round_trips * self.round_trip_s
 
     @property
     def transparent(self) -> bool:

@@ -27,7 +27,7 @@ class LineAdapter:
             lambda seconds: self._client(node, seconds),
             lambda client: client.read("raftmon-ready"),
             timeout_s,
-            each_s=1.0,
+            each_s=topology.allow_for_latency(1.0),
             pause_s=_ASK_AGAIN_S,
         )
 

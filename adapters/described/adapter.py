@@ -139,9 +139,10 @@ class DescribedAdapter:
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """Whether a write through the node is acknowledged."""
+        usual_s = min(timeout_s, topology.allow_for_latency(_PROBE_S))
 
         def probe(_left_s: float) -> bool:
-            probe_s = self._first_probes_s.setdefault(node, min(timeout_s, _PROBE_S)) or min(timeout_s, _PROBE_S)
+            probe_s = self._first_probes_s.setdefault(node, usual_s) or usual_s
             with contextlib.closing(self.connect(node, probe_s, topology)) as client:
                 began_s = time.monotonic()
                 try:
@@ -149,7 +150,7 @@ class DescribedAdapter:
                 finally:
                     # A server that has just started, such as a JVM, may never be fast enough for a short probe.
                     if self._first_probes_s[node] and time.monotonic() - began_s >= probe_s:
-                        self._first_probes_s[node] = min(2 * probe_s, _LONGEST_PROBE_S)
+                        self._first_probes_s[node] = min(2 * probe_s, topology.allow_for_latency(_LONGEST_PROBE_S))
                 # A wrong template of get must fail the start. Later it would look like lost writes.
                 if not self._has_read_back and client.read(PROBE_KEY) != PROBE_VALUE:
                     raise Definite("get does not return the value that put wrote: check both templates")

@@ -33,11 +33,12 @@ os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
 T = TypeVar("T")
 
+CONNECT_S = 0.5
 CHANNEL_OPTIONS = (
     ("grpc.enable_retries", 0),  # no retry policy, and none of gRPC's "transparent" retries
     ("grpc.use_local_subchannel_pool", 1),  # a new client gets a new TCP connection instead of sharing an old one
     ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.min_reconnect_backoff_ms", 500),  # also the time limit for one attempt to connect
+    ("grpc.min_reconnect_backoff_ms", round(CONNECT_S * 1000)),  # also the time limit for one attempt to connect
     ("grpc.max_reconnect_backoff_ms", 500),  # reconnects within a second after a node's restart
     ("grpc.enable_http_proxy", 0),
     ("grpc.max_receive_message_length", -1),
@@ -46,7 +47,7 @@ CHANNEL_OPTIONS = (
 
 def open_channel(target: str, tls: TlsIdentity | None, *more_options: tuple[str, Any]) -> grpc.Channel:
     """Return a channel to ``address:port``, with mutual TLS if there is an identity."""
-    options = [*CHANNEL_OPTIONS, *more_options]
+    options = list(dict([*CHANNEL_OPTIONS, *more_options]).items())  # of two equal names, gRPC would take the first
     if tls is None:
         return grpc.insecure_channel(target, options=options)
 
@@ -56,6 +57,21 @@ def open_channel(target: str, tls: TlsIdentity | None, *more_options: tuple[str,
         certificate_chain=tls.certificate.read_bytes(),
     )
     return grpc.secure_channel(target, credentials, options=[*options, ("grpc.ssl_target_name_override", NODE_NAME)])
+
+
+def connect_channel(target: str, tls: TlsIdentity | None, limit_s: float) -> grpc.Channel:
+    """Return a channel once its first attempt to connect has ended. Each attempt may take ``limit_s``."""
+    channel = open_channel(target, tls, ("grpc.min_reconnect_backoff_ms", round(limit_s * 1000)))
+    has_ended = threading.Event()
+
+    def note_state(state: grpc.ChannelConnectivity) -> None:
+        if state in (grpc.ChannelConnectivity.READY, grpc.ChannelConnectivity.TRANSIENT_FAILURE):
+            has_ended.set()
+
+    channel.subscribe(note_state, try_to_connect=True)
+    has_ended.wait(limit_s)
+    channel.unsubscribe(note_state)
+    return channel
 
 
 def range_end(prefix: bytes) -> bytes:

@@ -23,7 +23,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.capabilities import Granted
 from raftmon.adapters.etcd.api import CHANNEL_OPTIONS as CHANNEL_OPTIONS  # earlier releases had it in this module
-from raftmon.adapters.etcd.api import open_channel, range_end, watch_requests
+from raftmon.adapters.etcd.api import connect_channel, open_channel, range_end, watch_requests
 from raftmon.adapters.etcd.endpoint import Endpoint, Metadata, make_metadata, needs_login
 from raftmon.adapters.etcd.outcomes import BROKEN, ETCD, UNREACHABLE
 from raftmon.adapters.outcomes import judge, raise_outcome
@@ -155,6 +155,9 @@ class EtcdClient:
     ``revision`` is the store's revision in the header of the last response (0 before the first), and ``term`` its Raft
     term. Requests are sent as the user of ``login``, or else of ``target``. One that is refused for its token fails,
     and the client logs in before the next one.
+
+    With ``connect_s``, the client connects before a call, within that time. Otherwise ``timeout_s`` includes the
+    handshakes, so that on a slow link each call that follows a timeout would time out too.
     """
 
     revision = term = 0  # of the class, which is checked for them before there is a client
@@ -169,10 +172,12 @@ class EtcdClient:
         serializable: bool = False,
         login: Endpoint | None = None,
         tls: TlsIdentity | None = None,
+        connect_s: float | None = None,
     ) -> None:
         self._held_locks: dict[tuple[str, int], tuple[str, int]] = {}  # the locks: (name, token) -> key, lease
         self._endpoint = target if isinstance(target, Endpoint) else Endpoint(target, tls=tls)
         self._timeout_s = timeout_s
+        self._connect_s = connect_s
         self._serializable = serializable
         self._is_broken = False
         self._login = login or self._endpoint
@@ -181,7 +186,10 @@ class EtcdClient:
 
     def _open(self) -> None:
         """Open a new channel."""
-        self._channel = open_channel(self._endpoint.target, self._endpoint.tls)
+        if self._connect_s is None:
+            self._channel = open_channel(self._endpoint.target, self._endpoint.tls)
+        else:
+            self._channel = connect_channel(self._endpoint.target, self._endpoint.tls, self._connect_s)
         self._kv = rpc_pb2_grpc.KVStub(self._channel)
         self._lease = rpc_pb2_grpc.LeaseStub(self._channel)
 

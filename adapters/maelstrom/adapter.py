@@ -54,9 +54,10 @@ class MaelstromAdapter:
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """Whether a write through the node is acknowledged."""
+        probe_s = min(timeout_s, topology.allow_for_latency(_PROBE_S))
 
         def probe(_left_s: float) -> bool:
-            with contextlib.closing(self.connect(node, min(timeout_s, _PROBE_S), topology)) as client:
+            with contextlib.closing(self.connect(node, probe_s, topology)) as client:
                 client.write(PROBE_KEY, PROBE_VALUE)
             return True
 

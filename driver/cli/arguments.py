@@ -237,7 +237,7 @@ class CommandParser(argparse.ArgumentParser):
 
     def add_start_timeout(self, default: str | None = f"{START_S:g}") -> None:
         """``--start-timeout`` in seconds: of commands that start clusters."""
-        usual = f"default: {START_S:g}, longer on a busy machine"
+        usual = f"default: {START_S:g}, longer with load or latency"
         help = f"how long the nodes may take to start: 90s, 5m ({usual})"
         self.add("--start-timeout T", help, _start_timeout, default=default)
 

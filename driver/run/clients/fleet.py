@@ -9,7 +9,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import IO, Any
@@ -143,7 +143,9 @@ def host_configs(topology: Topology, folder: Path, plan: ClientPlan) -> list[Hos
     for number, name in enumerate(names):
         slots = list(range(number, plan.slots, len(names)))
         node_by_slot = {slot: targets[slot % len(targets)] for slot in slots}
-        configs.append(HostConfig(name, number, len(names), slots, node_by_slot, nodes, str(folder), plan))
+        configs.append(
+            HostConfig(name, number, len(names), slots, node_by_slot, nodes, str(folder), plan, topology.round_trip_s)
+        )
     return configs
 
 
@@ -183,9 +185,10 @@ class ClientFleet:
 
     def __init__(self, topology: Topology, folder: Path, plan: ClientPlan, launch: Launch) -> None:
         self._folder = folder / "clients"
-        self._plan = plan
+        connect_timeout_s = topology.allow_for_latency(plan.connect_timeout_s, round_trips=30)
+        self._plan = replace(plan, connect_timeout_s=connect_timeout_s)
         self._launch = launch
-        self._configs = host_configs(topology, folder, plan)
+        self._configs = host_configs(topology, folder, self._plan)
         self._hosts: list[HostProcess] = []
         self._deadline_ns = 0
 

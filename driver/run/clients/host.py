@@ -26,7 +26,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.adapters.base import Definite
+from raftmon.adapters.base import Client, Definite
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.histories.event_writer import EventWriter
@@ -38,7 +38,7 @@ from raftmon.driver.workloads.registry import workload
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, RaftmonError
 from raftmon.setup.plugins.user_code import compatible_call, place_in_user_code, with_place
 from raftmon.setup.process.limits import uncollected
-from raftmon.setup.topology import Topology
+from raftmon.setup.topology import Host
 
 FLUSH_S = 0.04
 _SOON_S = 0.004  # how long it waits for an order while clients connect, which delays the whole run
@@ -114,11 +114,11 @@ class _Host:
             hooks(adapter).client_class()  # imports its library
 
         work = workload(plan.workload, plan.parameters)
-        topology = Topology(tuple(config.nodes))
-        connect = {
-            node.name: functools.partial(compatible_call, adapter.connect, node, plan.op_timeout_s, topology=topology)
-            for node in config.nodes
-        }
+
+        def connect_to(node: Host, timeout_s: float = plan.op_timeout_s) -> Client:
+            return compatible_call(adapter.connect, node, timeout_s, topology=config.topology)
+
+        connect = {node.name: functools.partial(connect_to, node) for node in config.nodes}
         self.workers = [
             ClientThread(config, slot, connect, work, self._writer, self._start_signal) for slot in config.slots
         ]

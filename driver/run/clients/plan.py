@@ -16,7 +16,7 @@ import orjson
 
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import start_limit_s
-from raftmon.setup.topology import Host
+from raftmon.setup.topology import Host, Topology
 
 _CONNECT_S = 20.0
 
@@ -95,7 +95,8 @@ class HostConfig:
     """The configuration of one client host.
 
     ``plan`` is that of all clients. ``slots`` are the numbers of this host's slots, and ``targets`` maps each to a
-    node's name. ``host_number`` and ``hosts`` make event indices unique without coordination.
+    node's name. ``host_number`` and ``hosts`` make event indices unique without coordination. ``round_trip_s``
+    is that of the run's ``Topology``.
     """
 
     host: str
@@ -106,6 +107,12 @@ class HostConfig:
     nodes: Sequence[Host]
     folder: str
     plan: ClientPlan
+    round_trip_s: float = 0.0
+
+    @property
+    def topology(self) -> Topology:
+        """The nodes, and the round trip of their links."""
+        return Topology(tuple(self.nodes), round_trip_s=self.round_trip_s)
 
     def save(self, path: Path) -> None:
         """Write the configuration as JSON."""

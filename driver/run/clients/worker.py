@@ -12,7 +12,8 @@ import contextlib
 import math
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from random import Random
 from types import MappingProxyType
 from typing import Any, NamedTuple
@@ -218,15 +219,16 @@ class ClientThread(threading.Thread):
     """The thread of one slot. The process id of its ``session`` starts as ``slot``, and grows by ``total_slots``.
 
     Only this thread writes ``counts`` and ``buckets`` (latencies). Others may read them at any time. ``connect`` has a
-    function for each node. ``refused`` is the node's error if it refuses clients while others serve them.
-    ``left_out`` describes what the workload leaves out, because the system's clients do not support it.
+    function for each node, which takes another timeout than the operations' as its optional argument. ``refused`` is
+    the node's error if it refuses clients while others serve them. ``left_out`` describes what the workload leaves
+    out, because the system's clients do not support it.
     """
 
     def __init__(
         self,
         config: HostConfig,
         slot: int,
-        connect: Mapping[str, Callable[[], Client]],
+        connect: Mapping[str, Callable[..., Client]],
         workload: Workload,
         writer: EventWriter,
         start_signal: StartSignal,
@@ -245,6 +247,10 @@ class ClientThread(threading.Thread):
         where = {"node": self.node, "host": config.host}
         self.session = ClientSession(connect[self.node], workload, writer, process=slot, step=plan.slots, where=where)
         self._connect_to_others = [connect_to_node for node, connect_to_node in connect.items() if node != self.node]
+        self._connect_patiently: list[Callable[[], Client]] = []
+        if config.round_trip_s:
+            timeout_s = config.topology.allow_for_latency(plan.op_timeout_s)
+            self._connect_patiently = [partial(connect[self.node], timeout_s)]
         self._workload = workload
         self._hooks = hooks(workload)
         self._start_signal = start_signal
@@ -299,11 +305,15 @@ class ClientThread(threading.Thread):
                 self.connect_error = f"{kind.__name__}: {error}" if is_expected else with_place(error)
                 self.session.close()
 
+                # The links' latency may exceed the operations' timeout. That is a result, and no reason not to begin.
+                if self._is_served_by(self._connect_patiently):
+                    self.connected.set()
+                    return True
                 if not is_refusal(error, time.monotonic() - attempt_s):
                     refusing_since_s = None
                 elif refusing_since_s is None:
                     refusing_since_s = attempt_s
-                elif attempt_s - refusing_since_s > REFUSING_S and self._is_served_by_another_node():
+                elif attempt_s - refusing_since_s > REFUSING_S and self._is_served_by(self._connect_to_others):
                     self.refused = said(error)
                     self.connected.set()
                     return True
@@ -318,8 +328,8 @@ class ClientThread(threading.Thread):
         if self.slot == 0:
             self._hooks.prepare(client)
 
-    def _is_served_by_another_node(self) -> bool:
-        for connect in self._connect_to_others:
+    def _is_served_by(self, ways_to_connect: Iterable[Callable[[], Client]]) -> bool:
+        for connect in ways_to_connect:
             with contextlib.suppress(Exception), contextlib.closing(connect()) as client:
                 self._probe_client(client)
                 return True

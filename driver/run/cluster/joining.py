@@ -47,6 +47,7 @@ class JoinWatch:
         self._topology = topology
         self._monitor = monitor
         self._record = record
+        self._timeout_s = topology.allow_for_latency(_OPERATION_S)
 
     def find_outsiders(self, nodes: Sequence[Host]) -> list[Host]:
         """Return those of the nodes for which there is no such evidence yet."""
@@ -76,7 +77,7 @@ class JoinWatch:
     def _write_marker(self) -> None:
         def write(*, may_search: bool) -> None:
             first = self._topology.nodes[0]
-            client = compatible_call(self._adapter.connect, first, _OPERATION_S, topology=self._topology)
+            client = compatible_call(self._adapter.connect, first, self._timeout_s, topology=self._topology)
             with contextlib.closing(client):
                 # A search for the leader may end at any node that is a cluster of its own.
                 if isinstance(client, OneNode) and not may_search:
@@ -91,7 +92,7 @@ class JoinWatch:
         """Whether a node's own store has the marker. None if it cannot be read."""
         if not isinstance(self._adapter, LocalRead):
             return None
-        value, error = attempt(partial(self._adapter.read_local, node, self._topology, _MARKER_KEY, _OPERATION_S))
+        value, error = attempt(partial(self._adapter.read_local, node, self._topology, _MARKER_KEY, self._timeout_s))
         return None if error else value is not None
 
     def _find_silent(self, nodes: Sequence[Host]) -> list[Host]:

@@ -28,6 +28,7 @@ def await_settled(cluster: Cluster, patience_s: float, *, may_be_stale: bool = F
         return []
 
     topology = cluster.topology
+    timeout_s = topology.allow_for_latency(_OPERATION_S)
     marker = next(_MARKERS)
     voters = [node.name for node in cluster.list_voters()]
     lagging = list(voters)
@@ -35,7 +36,7 @@ def await_settled(cluster: Cluster, patience_s: float, *, may_be_stale: bool = F
 
     def connect(node: str) -> contextlib.closing[Client]:
         host = topology.host(node)
-        return contextlib.closing(compatible_call(cluster.adapter.connect, host, _OPERATION_S, topology=topology))
+        return contextlib.closing(compatible_call(cluster.adapter.connect, host, timeout_s, topology=topology))
 
     def write_marker() -> None:
         with connect(next(writers)) as client:

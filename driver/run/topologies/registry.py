@@ -18,6 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.quantities import latency_ms, loss_percent, plain_number, rate_kbit_s, toml_table
+from raftmon.monitor.rules.actions.kinds import Delay
+from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file, kinds_of
 from raftmon.setup.topology import MAX_NODES, Host, Link, Topology
@@ -280,7 +282,7 @@ def place(
     if has_suffix(name, ".toml"):
         if not quality.perfect:
             raise InputError("--link-… options go with simple and wan: a topology file says what its links are like")
-        return place_file(Path(name), transparent=transparent, spares=spares)
+        return _note_round_trip(place_file(Path(name), transparent=transparent, spares=spares))
 
     kind_name = name
     argument = ""
@@ -290,7 +292,15 @@ def place(
     if argument and not kind.argument:
         raise InputError(f"--topology {name}: {kind_name} takes nothing after a colon")
     hosts = Topology.star(nodes, nodes if kind.client_host_a_node else client_hosts, transparent=transparent)
-    return kind.place(hosts.with_spares(spares), quality, argument)
+    return _note_round_trip(kind.place(hosts.with_spares(spares), quality, argument))
+
+
+def _note_round_trip(placement: Placement) -> Placement:
+    """Return the placement with its topology's ``round_trip_s``. Only the rules have it for a user's own topology."""
+    rules = ruleset_from_items(placement.rules, [host.name for host in placement.topology.hosts()])
+    latencies_ms = [rule.action.ms + rule.action.jitter_ms for rule in rules if isinstance(rule.action, Delay)]
+    round_trip_s = 2 * max(latencies_ms, default=0.0) / 1000
+    return replace(placement, topology=replace(placement.topology, round_trip_s=round_trip_s))
 
 
 _QUALITY: dict[str, tuple[str, Callable[[object], float]]] = {

@@ -156,3 +156,13 @@ def test_quantities_are_written_with_units():
     assert [rate_kbit_s(text) for text in ("512kbit", "10Mbit")] == [512, 10_000]
     with pytest.raises(InputError):
         rate_kbit_s("512")
+
+
+def test_the_round_trip_is_that_of_the_slowest_link(tmp_path: Path):
+    path = tmp_path / "far.toml"
+    path.write_text('[[site]]\nnodes = 3\nclients = 1\n[[link]]\nfrom = "c1"\nto = "n2"\nlatency = "400ms"\n')
+    assert place(str(path), 3, 1, transparent=False).topology.round_trip_s == 0.8
+
+    jittery = place("simple", 3, 1, transparent=False, quality=Quality(200, 50)).topology
+    assert jittery.with_members(["n1"]).allow_for_latency(1.0, round_trips=2) == 2.0
+    assert place("simple", 3, 1, transparent=False).topology.allow_for_latency(1.0) == 1.0
