@@ -10,16 +10,18 @@ import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
+from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.quantities import duration_s, enumerated
 from raftmon.driver.run.plan import RunPlan
 from raftmon.driver.trials.matrix import Matrix
-from raftmon.driver.workloads.registry import workload_kind
+from raftmon.driver.workloads.registry import WORKLOADS, workload_kind
 from raftmon.setup.process.sandbox import inside
 
 _OF_PROGRAMS = ("--client", "--instances", "--client-timeout", "--client-user")
 _WITH_REPLAY = ("--replay", "--trust", "--store", "--json", "--verbose", "--serve", "--shell", *_OF_PROGRAMS)
 _OF_CLIENTS = ("--clients", "--workload-option", "--keys", "--rate", "--arrival", "--op-timeout", "--pin")
-_OF_NODES = ("--nodes", "--codec", "--transparent", "--allow-crash", "--keep-data")
+_OF_NODES = ("--nodes", "--codec", "--transparent", "--allow-crash", "--keep-data", "--no-record", "--no-monitor")
+_ROUND_TRIPS_PER_CALL = 4  # to connect, to the follower, to the leader, and to a majority
 
 
 def warn_of_ignored(
@@ -48,14 +50,14 @@ def describe_ignored_options(arguments: argparse.Namespace, plan: RunPlan) -> li
         if count > 1 and not isinstance(value, list | bool):
             advice = ": separate several faults by commas" if option == "--fault" else ""
             warnings.setdefault(option, f"{option} was given {count} times, and only the last one counts{advice}")
-    return [*warnings.values(), *_describe_single_cuts(plan)]
+    return [*warnings.values(), *_describe_conflicts(plan)]
 
 
 def describe_ignored_in_matrix(matrix: Matrix, shared: argparse.Namespace, plans: Sequence[RunPlan]) -> list[str]:
     """Return a warning for each option after ``--`` that affects no run, or makes different runs equal."""
     first, *others = (describe_ignored_options(shared, plan) for plan in plans)
     warnings = [warning for warning in first if all(warning in other for other in others)]
-    warnings += [warning for plan in plans for warning in _describe_single_cuts(plan)]
+    warnings += [warning for plan in plans for warning in _describe_conflicts(plan)]
 
     is_varied = {
         "--system": len(matrix.systems) > 1,
@@ -71,7 +73,17 @@ def describe_ignored_in_matrix(matrix: Matrix, shared: argparse.Namespace, plans
     return list(dict.fromkeys(warnings))
 
 
-def _describe_single_cuts(plan: RunPlan) -> Iterator[str]:
+def _describe_conflicts(plan: RunPlan) -> Iterator[str]:
+    """Yield a warning for each pair of values of which one defeats the other."""
+    round_trip_s = plan.topology.round_trip_s
+    latency = f"a round trip takes up to {round_trip_s:.3g} s"
+    if not plan.config.programs and plan.config.op_timeout_s <= _ROUND_TRIPS_PER_CALL * round_trip_s:
+        yield f"{latency}, and a call may need {_ROUND_TRIPS_PER_CALL} of them: raise --op-timeout if calls time out"
+    if round_trip_s and len(plan.topology.nodes) > 1:
+        _, longest_election_s = traits_of(plan.cluster_plan().adapter).election_timeout_s
+        if longest_election_s <= 2 * round_trip_s:  # for the pre-vote and the vote
+            yield f"{latency}, which may be too long for the servers' election timeout: raise it if no leader lasts"
+
     for fault in plan.faults:
         if fault.name in ("intermittent-partial", "intermittent-full"):
             mtbf_s = duration_s(fault.options["mtbf"], "--mtbf")
@@ -90,13 +102,28 @@ def _find_inapplicable(arguments: argparse.Namespace, plan: RunPlan) -> Iterator
 
     if arguments.client:
         yield [*_OF_CLIENTS, "--shell"], "with --client"
+        if config.workload in WORKLOADS:
+            yield ["--workload"], "with --client"
         if config.client_hosts > len(config.instance_commands):
             yield ["--client-hosts"], "on the number of programs: --instances N runs --client on N hosts"
     if arguments.shell:
-        yield [*_OF_CLIENTS, "--fault", "--duration"], "with --shell"
+        yield [*_OF_CLIENTS, "--workload", "--fault", "--duration"], "with --shell"
 
+    if arguments.json:
+        yield ["--verbose"], "with --json"
+
+    # The system or the topology may overrule the options on hosts.
     if not plan.topology.nodes:
         yield _OF_NODES, f"on {config.system}, which has no nodes"
+    if len(plan.topology.nodes) != config.nodes:
+        yield ["--nodes"], f"with --topology {config.topology}, which has {len(plan.topology.nodes)}"
+    if len(plan.topology.clients) != max(config.client_hosts, len(config.instance_commands)):
+        yield ["--client-hosts"], f"with --topology {config.topology}, which has {len(plan.topology.clients)}"
+    if config.topology.startswith("wan:") and config.link_latency_ms:
+        yield ["--topology"], "on latencies, because --link-latency replaces those of the regions"
+
+    if not config.monitored:
+        yield ["--no-record", "--transparent"], "with --no-monitor"
     if not config.record or not config.monitored:
         yield ["--codec"], "with --no-record or --no-monitor"
     if config.rate is None:
@@ -105,5 +132,7 @@ def _find_inapplicable(arguments: argparse.Namespace, plan: RunPlan) -> Iterator
         yield ["--strict", "--rule-option"], "without --rules"
     if config.faults != "random" and not any("mtbf" in fault.options for fault in plan.faults):
         yield ["--mtbf"], "without random or intermittent faults"
+    if any(option.partition("=")[0].strip() == "keys" for option in config.workload_options):
+        yield ["--keys"], "with --workload-option keys"
     if "keys" not in workload_kind(config.workload).parameters():
         yield ["--keys"], f"on the workload {config.workload}"

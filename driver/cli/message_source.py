@@ -257,6 +257,7 @@ def message_source(arguments: argparse.Namespace, *, needs_messages: bool = True
         elif not needs_messages and ports is None:
             target = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / MESSAGES_FILE
             MessageStore(target, live=False).finish((), {}, ())
+            print(f"raftmon: {run} has no recorded messages", file=sys.stderr)
             yield MessageSource(open_store(target), run)
         elif run is not None and not record.exists() and RunFolder(run).is_held:
             raise InputError(f"{run} has recorded nothing yet: try again when its nodes run, unless it has --no-record")

@@ -116,7 +116,7 @@ def add_run_options(options: CommandParser) -> None:
     options.add("--name NAME", "the folder under the store (default: SYSTEM-WORKLOAD)")
     options.add("--store DIR", "where runs are kept", Path, default=Path("store"))
     options.add("--keep-data", "keep the nodes' data after a valid verdict, too")
-    options.add("--no-record", "do not record packets")
+    options.add("--no-record", "do not record packets, or read messages: rules on messages and roles cannot act")
     options.add(
         "--codec CODEC",
         "reads the nodes' messages: a name (raftmon list codecs), or your own FILE.py; repeatable",

@@ -57,7 +57,7 @@ def parser(options: CommandParser) -> None:
 @paged()
 def main(arguments: argparse.Namespace) -> int:
     """Print the timeline of a run or a capture."""
-    with message_source(arguments, needs_messages=not (arguments.logs or arguments.ops)) as source:
+    with message_source(arguments, needs_messages=False) as source:
         nodes = read_selected_nodes(arguments, source)
         events = build_timeline(source, arguments.outage_ms, verbose=arguments.verbose, warn=_warn)
         zero_ns = source.zero_ns or (events[0].time_ns if events else 0)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from raftmon.monitor.message_rules.spliced import message_rules
+from raftmon.monitor.message_rules.spliced import NOT_RECORDED, message_rules
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.message_rules.triggers import parse_trigger, split_waiting
 from raftmon.monitor.packets.tls_share import ENCRYPTED
@@ -16,11 +16,13 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology
 
 
-def check_rules(lines: Iterable[str], topology: Topology, codec: Codec | None, *, tls: bool = False) -> None:
+def check_rules(
+    lines: Iterable[str], topology: Topology, codec: Codec | None, *, tls: bool = False, record: bool = True
+) -> None:
     """Raise InputError if a line is not a rule, or if this cluster's monitor would reject it.
 
     Lines can have the form ``when TRIGGER: RULE``. ``codec`` decodes the nodes' protocol; None if there is none.
-    ``tls`` is whether the nodes encrypt it.
+    ``tls`` is whether the nodes encrypt it, and ``record`` whether the monitor records their packets.
     """
     nodes = topology.node_names()
     clients = [host.name for host in topology.clients]
@@ -28,6 +30,8 @@ def check_rules(lines: Iterable[str], topology: Topology, codec: Codec | None, *
     stage = message_rules(codec, present=bytes, send=lambda _packet: None, clients=clients)
     if tls:
         stage = MessageRules(why_not=ENCRYPTED)
+    elif not record:
+        stage = MessageRules(why_not=NOT_RECORDED)
     signals = NodeSignals(possible=True, on_act=lambda _act: None)
 
     immediate = []

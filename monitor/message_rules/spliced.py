@@ -367,6 +367,7 @@ class SplicedRules(SplicingRules):
         return self.pass_instead(bound, message, "the codec has no replacement for the dropped message")
 
 
+NOT_RECORDED = "--no-record turns off the reading of messages"
 UNREAD = "no codec reads the messages of these nodes (--codec FILE.py adds a codec: docs/reference/raft.md)"
 _NO_UNIT = "the codec has no unit (docs/reference/raft.md)"
 

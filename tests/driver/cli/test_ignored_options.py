@@ -28,13 +28,47 @@ from tests.support.command_line import raftmon
         ("--client a --client b --rate 5", {"rate": 5}, ["--rate"]),
         ("--client a --client-hosts 3", {"programs": ("a",), "client_hosts": 3}, ["--client-hosts"]),
         ("-d --fault halves", {}, ["--fault"]),
-        ("--replay latest --nodes 5 --json -v", {}, ["--nodes"]),
+        ("--client a --workload bank", {"programs": ("a",), "workload": "bank"}, ["--workload"]),
+        ("-d --workload bank", {"workload": "bank"}, ["--workload"]),
+        ("--topology wan --client-hosts 2 --nodes 3", {"topology": "wan", "client_hosts": 2}, ["--client-hosts"]),
+        ("--topology wan --client-hosts 3", {"topology": "wan", "client_hosts": 3}, []),
+        ("--client a --instances 3 --client-hosts 1", {"programs": ("a",), "instances": 3}, []),
+        ("--topology wan:tokyo", {"topology": "wan:tokyo", "nodes": 1, "link_latency_ms": 5}, ["--topology"]),
+        ("--no-monitor --no-record", {"monitored": False, "record": False, "faults": "none"}, ["--no-record"]),
+        ("--keys 3 --workload-option keys=4", {"keys": 3, "workload_options": ("keys=4",)}, ["--keys"]),
+        ("--json -v", {}, ["--verbose"]),
+        ("--replay latest --nodes 5 -v", {}, ["--nodes"]),
     ],
 )
 def test_only_options_without_effect_are_named(line, config, ignored):
     arguments = run.parser().parse_args(line.split())
     warnings = describe_ignored_options(arguments, make_plan(RunConfig(**config)))
     assert [warning.split()[0] for warning in warnings] == ignored
+
+
+def test_a_topology_file_overrules_the_numbers_of_hosts(tmp_path):
+    path = tmp_path / "sites.toml"
+    path.write_text("[[site]]\nnodes = 3\nclients = 1\n")
+    arguments = run.parser().parse_args(["--topology", str(path), "--nodes", "5", "--client-hosts", "2"])
+    plan = make_plan(RunConfig(topology=str(path), nodes=5, client_hosts=2))
+    assert describe_ignored_options(arguments, plan) == [
+        f"--nodes has no effect with --topology {path}, which has 3",
+        f"--client-hosts has no effect with --topology {path}, which has 1",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("config", "limits"),
+    [
+        ({"link_latency_ms": 200}, []),
+        ({"link_latency_ms": 500}, ["--op-timeout", "election timeout"]),
+        ({"link_latency_ms": 500, "op_timeout_s": 6}, ["election timeout"]),
+        ({"link_latency_ms": 500, "op_timeout_s": 6, "options": {"election_ms": 5000}}, []),
+    ],
+)
+def test_limits_that_the_latency_exceeds_are_named(config, limits):
+    warnings = describe_ignored_options(run.parser().parse_args([]), make_plan(RunConfig(**config)))
+    assert all(limit in warning for limit, warning in zip(limits, warnings, strict=True))
 
 
 @pytest.mark.parametrize(

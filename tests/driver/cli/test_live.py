@@ -96,4 +96,4 @@ def test_a_rule_that_cannot_be_carried_out_is_refused_in_the_monitors_words(tmp_
     words = ["--no-record", "--rule", "n1->n2 MsgApp drop", "--fault", "none", "--duration", "2"]
     refused = raftmon("run", *words, "--store", str(tmp_path))
     assert refused.returncode == 64, refused.stderr
-    assert "the rule 'r1' acts on single messages, which is impossible" in refused.stderr
+    assert "the rule 'r1' acts on single messages, which is impossible: --no-record turns off" in refused.stderr

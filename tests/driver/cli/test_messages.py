@@ -17,6 +17,8 @@ from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.cli import main
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.setup.util.eventlog import open_event_log
+from raftmon.setup.util.events import NodeKilled
 from tests.driver.analysis.report.failover import unpack_column
 from tests.monitor.raft.wire import GOLDEN
 
@@ -358,13 +360,23 @@ def test_a_context_is_shown_as_text_as_a_counter_or_as_bytes_that_a_rule_takes(c
     assert format_context(context.hex()) == shown
 
 
-@pytest.mark.parametrize("command", ["messages", "timeline"])
-def test_a_run_that_is_starting_is_not_said_to_have_run_without_recording(command, tmp_path, capsys):
+def test_the_timeline_of_a_run_without_a_recording_has_its_events(tmp_path, capsys):
+    folder = RunFolder.create(tmp_path, "unrecorded")
+    folder.save("config.json", {})
+    open_event_log(folder.events, "driver").record(NodeKilled(node="n2"))
+
+    assert main(["timeline", str(folder.path)]) == 0
+    printed = capsys.readouterr()
+    assert "n2" in printed.out
+    assert "has no recorded messages" in printed.err
+
+
+def test_a_run_that_is_starting_is_not_said_to_have_run_without_recording(tmp_path, capsys):
     starting = RunFolder.create(tmp_path, "starting")
     starting.save("config.json", {})
     ended = shutil.copytree(starting.path, tmp_path / "ended")  # no process holds the lock of a copy
 
-    assert main([command, str(starting.path)]) == 64
+    assert main(["messages", str(starting.path)]) == 64
     assert "try again" in capsys.readouterr().err
-    assert main([command, str(ended)]) == 64
+    assert main(["messages", str(ended)]) == 64
     assert "it was run without recording" in capsys.readouterr().err

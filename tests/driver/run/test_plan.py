@@ -102,3 +102,20 @@ def test_a_topology_file_has_at_most_as_many_nodes_as_the_option(tmp_path):
     file.write_text(sites.format(33))
     with pytest.raises(InputError, match="has 65 nodes: a run has at most 64"):
         make_plan(RunConfig(topology=str(file), faults="none"))
+
+
+@pytest.mark.parametrize("rule", ["MsgApp drop 10%", "when leader changes: drop"])
+def test_a_rule_on_messages_is_refused_for_the_missing_recording(rule: str):
+    with pytest.raises(InputError, match="--no-record turns off the reading of messages"):
+        plan(rules=(rule,), record=False)
+
+
+@pytest.mark.parametrize("option", [{"link_latency_ms": 5}, {"leader": "n1"}, {"pin": "n1"}])
+def test_options_on_nodes_are_refused_for_the_missing_nodes(option: dict[str, Any]):
+    with pytest.raises(InputError, match="memory has no nodes"):
+        plan(system="memory", server=None, **option)
+
+
+def test_a_program_is_not_judged_as_another_workload():
+    config = plan(programs=("true",), workload="bank", workload_options=("accounts=3",)).config
+    assert (config.workload, config.workload_options) == ("register", ())
