@@ -112,7 +112,22 @@ def _find_inapplicable(arguments: argparse.Namespace, plan: RunPlan) -> Iterator
     if arguments.json:
         yield ["--verbose"], "with --json"
 
-    # The system or the topology may overrule the options on hosts.
+    yield from _find_inapplicable_to_cluster(plan)
+    if config.rate is None:
+        yield ["--arrival"], "without --rate"
+    if not config.scripts and not config.codecs:
+        yield ["--strict", "--rule-option"], "without --rules"
+    if config.faults != "random" and not any("mtbf" in fault.options for fault in plan.faults):
+        yield ["--mtbf"], "without random or intermittent faults"
+    if any(option.partition("=")[0].strip() == "keys" for option in config.workload_options):
+        yield ["--keys"], "with --workload-option keys"
+    if "keys" not in workload_kind(config.workload).parameters():
+        yield ["--keys"], f"on the workload {config.workload}"
+
+
+def _find_inapplicable_to_cluster(plan: RunPlan) -> Iterator[tuple[Sequence[str], str]]:
+    """Yield the same for the options on hosts and on the monitor. The system or the topology may overrule them."""
+    config = plan.config
     if not plan.topology.nodes:
         yield _OF_NODES, f"on {config.system}, which has no nodes"
     if len(plan.topology.nodes) != config.nodes:
@@ -126,13 +141,3 @@ def _find_inapplicable(arguments: argparse.Namespace, plan: RunPlan) -> Iterator
         yield ["--no-record", "--transparent"], "with --no-monitor"
     if not config.record or not config.monitored:
         yield ["--codec"], "with --no-record or --no-monitor"
-    if config.rate is None:
-        yield ["--arrival"], "without --rate"
-    if not config.scripts and not config.codecs:
-        yield ["--strict", "--rule-option"], "without --rules"
-    if config.faults != "random" and not any("mtbf" in fault.options for fault in plan.faults):
-        yield ["--mtbf"], "without random or intermittent faults"
-    if any(option.partition("=")[0].strip() == "keys" for option in config.workload_options):
-        yield ["--keys"], "with --workload-option keys"
-    if "keys" not in workload_kind(config.workload).parameters():
-        yield ["--keys"], f"on the workload {config.workload}"
