@@ -29,6 +29,7 @@ from raftmon.driver.run.applications.commands import parse_command, path_with_to
 from raftmon.driver.run.applications.instance import Application, InstanceSpec
 from raftmon.driver.run.applications.users import find_user
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.group_choice import choose_group
 from raftmon.driver.run.cluster.health import nodes_answering
 from raftmon.driver.run.faults.base import (
     Effect,
@@ -280,13 +281,14 @@ class TestCluster:
         self.inner.own_client_hosts.add(host)
         return client
 
-    def leader(self, timeout_s: float = 30.0) -> str:
-        """Return the leader. If there is none, wait for it."""
-        return eventually(self.inner.leader, "a leader", timeout_s)
+    def leader(self, timeout_s: float = 30.0, *, group: str | int | None = None) -> str:
+        """Return the leader of a Raft group, by default of the busiest. If there is none, wait for it."""
+        return eventually(lambda: self.find_leader(group=group), "a leader", timeout_s)
 
-    def find_leader(self) -> str | None:
+    def find_leader(self, *, group: str | int | None = None) -> str | None:
         """Return the leader without waiting. None if there is none, or if the system does not tell."""
-        return self.inner.leader()
+        with choose_group(group):
+            return self.inner.leader()
 
     def term(self, *, timeout_s: float = 30.0) -> int:
         """Return the leader's term, or 0 if the system has no terms. If there is no leader, wait for it."""

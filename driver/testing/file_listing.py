@@ -104,7 +104,7 @@ class Listing:
         return {
             "responses": [row._asdict() for row in self.report.rows],
             "codecs": self.codecs,
-            **({"groups": self.groups} if len(self.groups) > 1 else {}),
+            "groups": [group for group in self.groups if group],
             "message_types": [asdict(each) for each in list_message_types(self.meta)],
             "warnings": self.list_warnings(),
             "corrections": list_corrections(self.meta),

@@ -116,6 +116,7 @@ class ContractResult:
     message_types: list[dict[str, Any]] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     corrections: list[str] = field(default_factory=list)
+    groups: list[str] = field(default_factory=list)
 
 
 def run_scripts(config: ScriptConfig, say: Callable[[str], None], poll: Callable[[], None] | None = None) -> int:

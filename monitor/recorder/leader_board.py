@@ -235,6 +235,11 @@ class LeaderView:
             (group, leader, term, _, _), _ = self._read_database(heads)
         return (leader, term, group) if leader is not None and leader in self._names else None
 
+    def find_busiest_group(self) -> str:
+        """Return the Raft group whose roles ``now`` returns by default. Empty if it has no name."""
+        heads = read_heads(self._record.parent)
+        return "" if heads is not None and heads.known else self._read_database(heads)[0].group
+
     def _read_database(self, heads: Heads | None, group: str = "") -> tuple[GroupLeader, bool]:
         """Return the leader of a group, and whether it sent a message recently."""
         with contextlib.suppress(InputError, sqlite3.Error), open_messages(self._record) as database:

@@ -444,6 +444,34 @@ def test_a_rate_in_bps_counts_bytes_with_a_warning(served, client, rate, warning
     assert sum("counts bytes, as in tc, so it is 80" in text for text in served.engine.guard.warnings) == warnings
 
 
+def test_roles_are_those_of_the_named_group_or_of_the_busiest_until_the_rules_time_has_come(tmp_path):
+    lines = ["named: leader->* MsgApp group = 2 drop @1s..", "timed: leader->* MsgApp drop @1s.."]
+    leaders = {"1": ("n1", ["n2"])}
+    busiest = ["1"]
+    served = Served(tmp_path / "monitor.sock", bench=Bench())
+    served.leaders = SimpleNamespace(
+        now=lambda group: leaders.get(group or busiest[0]), find_busiest_group=lambda: busiest[0]
+    )
+    control = Control(served, served.scripts, served.log, tuple(ruleset_from_items(lines, NAMES)))
+
+    def poll():
+        control._follow_busiest_group()
+        control._activate_role_rules()
+        return {rule.name: link.source for link in LINKS for rule in served.engine.ruleset.for_link(link)}
+
+    try:
+        assert poll() == {"timed": "n1"}
+        leaders["2"] = ("n2", ["n1"])
+        assert poll() == {"timed": "n1", "named": "n2"}
+        busiest[0] = "2"
+        assert poll() == {"timed": "n2", "named": "n2"}
+        served.engine.clock.zero_ns = 0
+        busiest[0] = "1"
+        assert poll() == {"timed": "n2", "named": "n2"}
+    finally:
+        served.server.close()
+
+
 def test_a_files_roles_wait_for_a_leader_and_stay_with_it_until_the_file_changes(tmp_path):
     path = tmp_path / "mine.py"
     path.write_text("match = 'leader->follower MsgApp'\ndef message(view): pass\n")
@@ -454,9 +482,9 @@ def test_a_files_roles_wait_for_a_leader_and_stay_with_it_until_the_file_changes
 
     try:
         assert list_ruled_links() == []
-        served.leaders = SimpleNamespace(now=lambda: ("n2", ["n1"]))
+        served.leaders = SimpleNamespace(now=lambda _group: ("n2", ["n1"]))
         eventually(lambda: list_ruled_links() == ["n2->n1"], "the leader's link")
-        served.leaders = SimpleNamespace(now=lambda: ("n1", ["n2"]))
+        served.leaders = SimpleNamespace(now=lambda _group: ("n1", ["n2"]))
         assert served.scripts.list_waiting() == []
         path.write_text(path.read_text() + "\n")
         eventually(lambda: list_ruled_links() == ["n1->n2"], "the new leader's link")
