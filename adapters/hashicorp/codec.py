@@ -22,7 +22,7 @@ from raftmon.monitor.raft.codecs.base import Codec, Output, UnitRewriter
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed, pairs
 from raftmon.monitor.raft.codecs.framings import MsgpackEnd, ResumableUnit, UnitProgress, load, made_message
 from raftmon.monitor.raft.conformance.rules import Variant
-from raftmon.monitor.raft.message import CONDITIONAL, Entry, LoggedOperation
+from raftmon.monitor.raft.message import CONDITIONAL, GUESSED, Entry, LoggedOperation
 from raftmon.setup.plugins.raft_wire import INFER
 from raftmon.setup.util.json_lines import json_objects
 
@@ -176,7 +176,7 @@ class HashicorpTap(FramedTap):
         self._flow = flow
 
     def lost(self) -> None:
-        """See ``FramedTap``. After a gap, responses cannot be assigned to requests."""
+        """See ``FramedTap``. After a gap, it is not known how many requests still wait for their responses."""
         for side in (self, self.peer):
             side.paired = False
             side.waiting.clear()
@@ -242,7 +242,9 @@ class HashicorpTap(FramedTap):
         fields = {"term": number_of(content, b"Term"), **_REQUESTS[kind](content)}
         message = made_message(self.out, self.channel, fields.pop("kind"), raw, first, mark, **fields)
 
-        # A response has neither a type nor an index, so remember those of its request.
+        # A response has neither a type nor an index, so remember those of its request. Only appends are pipelined, so
+        # any other request is the only one that waits, even after a gap.
+        self.paired = self.paired or kind != APPEND
         if len(self.waiting) < _MAX_WAITING and self.paired:
             last_index = message.entries[-1].index if message.entries else message.index
             if kind == APPEND and message.kind == "MsgHeartbeat":
@@ -260,6 +262,9 @@ class HashicorpTap(FramedTap):
             self.channel.source = self.peer.channel.target = name
             if isinstance(server_id := content.get(b"ID"), bytes) and server_id:
                 self.out.directory.incarnations.identify(name, server_id, self.channel.opened_ns)
+        elif self.channel.source is None:  # an older TimeoutNow has no address, but a run knows its link
+            self.out.directory.place(self.channel)
+            self.peer.channel.target = self.channel.source
 
     def _read_response(self, raw: bytes, first: int, mark: int) -> None:
         """Report a response, which is an error text and a map. Its type and index are those of the oldest request."""
@@ -279,6 +284,8 @@ class HashicorpTap(FramedTap):
             message.reject = not content.get(b"Granted")
             if kind == PRE_VOTE:  # whether granted or not, it may repeat the term of the request
                 message.extra = {"request_term": True}
+            elif request is None:
+                message.extra = {"request_term": True, GUESSED: "where its request is missing, and may be a pre-vote"}
         elif kind == TIMEOUT_NOW:
             message.kind = "MsgTimeoutNowResp"
             message.reject = bool(error)
@@ -426,5 +433,6 @@ CODEC = Codec(
         change_types=frozenset({2, 3, 5}),
         asks_voters=True,
         stores_before=("MsgVote", "MsgPreVote", "MsgApp"),
+        restores_by_snapshot=True,
     ),
 )

@@ -50,7 +50,7 @@ from raftmon.monitor.raft.codecs.framing import Malformed, pairs
 from raftmon.monitor.raft.codecs.framings import LengthPrefixedTap, unit_of
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.directory import same_host
-from raftmon.monitor.raft.message import Entry, LoggedOperation
+from raftmon.monitor.raft.message import Entry, LoggedOperation, VariableEntry
 
 _CONTROLS = 100  # an entry's type is this and the control record's own; 0 for all others
 _NEW_LEADER = _CONTROLS + 2
@@ -60,6 +60,7 @@ _CHANGE = 5
 # The tagged fields of a PartitionChangeRecord
 _IN_SYNC_TAG = 0
 _LEADER_TAG = 1
+_REPLICAS_TAG = 2
 _RECOVERY_TAG = 5
 _ELIGIBLE_TAG = 6
 
@@ -85,6 +86,7 @@ class Metadata:
     applied: int = 0
     waiting: dict[int, Entry] = field(default_factory=dict)
     asked: bool = False
+    used_names: set[str] = field(default_factory=set)
 
     def name(self, topic: bytes, number: int) -> str:
         """Return a partition's name, such as ``k0-0``. It has the topic's id if the topic's creation was not seen."""
@@ -135,14 +137,19 @@ class Metadata:
             record_type = _read_record_type(reader)
             if record_type == _TOPIC:
                 name = reader.take(reader.varint() - 1).decode()  # the size of a compact string is stored plus one
-                if len(self.names) < _MOST_NAMES:
-                    topic_id = reader.take(16)
-                    self.names[topic_id] = name
+                self._name_topic(reader.take(16), name)
             if record_type in (_PARTITION, _CHANGE):
                 return self._read_partition(reader, record_type, entry.index)
             return None
         except (IndexError, struct.error, ValueError):
             return None
+
+    def _name_topic(self, topic_id: bytes, name: str) -> None:
+        """Remember a topic's name. A topic that is created again has new logs, so its name gets a part of its id."""
+        if topic_id in self.names or len(self.names) >= _MOST_NAMES:
+            return
+        self.names[topic_id] = f"{name}/{topic_id.hex()[:8]}" if name in self.used_names else name
+        self.used_names.add(name)
 
     def _read_partition(self, reader: FieldReader, record_type: int, index: int) -> dict[str, Any]:
         """Return leader and replicas from a PartitionRecord or a PartitionChangeRecord. None marks an absent field."""
@@ -172,6 +179,7 @@ class Metadata:
             "epoch": epoch,
             "in_sync": None if in_sync is None else [self.nodes.get(node) for node in in_sync],
             "eligible": None if eligible is None else [self.nodes.get(node) for node in eligible],
+            "reassigns": _REPLICAS_TAG in tags,
             "recovering": tags.get(_RECOVERY_TAG) == b"\1",  # the leader may lack records that were committed
         }
 
@@ -209,7 +217,7 @@ def entries_of(data: bytes, *, metadata: bool) -> list[Entry]:
     for batch in batches(data):
         term = batch.epoch if metadata else batch.epoch + 1
         if batch.attributes & COMPRESSION:
-            entries.append(Entry(term, batch.end, batch.raw))
+            entries.append(VariableEntry(term, batch.end, batch.raw))  # compaction removes records from it
             continue
         for offset, key, value in records_in(FieldReader(batch.raw, BATCH_HEAD), batch):
             kind = 0
@@ -488,5 +496,5 @@ CODEC = Codec(
         "partitions are committed by the nodes in sync with the leader, whom the metadata log names; there are no "
         "votes",
     ),
-    variant=Variant(in_sync=True),
+    variant=Variant(in_sync=True, removes_entries=True),
 )

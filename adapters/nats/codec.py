@@ -511,6 +511,7 @@ CODEC = Codec(
         acks_indexed=True,
         sends_connected=("route",),
         change_types=frozenset({3, 4}),
+        reuses_group_names=True,  # before 2.14, when a stream is scaled to one replica and back
         not_asked="answers may carry an older term, catch-up repeats old appends: rules about them are not checked",
     ),
 )

@@ -116,6 +116,10 @@ class PySyncObjTap(LengthPrefixedTap):
     codec = _CODEC
     byteorder = "little"
     decode = staticmethod(read_frame)
+    _parts: bytes = b""  # of the entry that is being sent in parts
+
+    def lost(self) -> None:
+        self._parts = b""
 
     def read(self, content: Any, raw: bytes, first: int, mark: int) -> None:
         """Handle a decoded frame. A text is the sender's greeting with its address, and a dict is a Raft message.
@@ -127,7 +131,26 @@ class PySyncObjTap(LengthPrefixedTap):
                 self.speaks(content[:200])
         elif not isinstance(content, (list, tuple)):
             fields = _READERS[content["type"]](content)
+            if "transmission" in content:
+                fields["entries"] = self._add_part(content["transmission"], content.get("data"))
             self.emit(fields.pop("kind"), raw, first, mark, **fields)
+
+    def _add_part(self, position: object, part: object) -> list[Entry]:
+        """Keep a part of a pickled entry that is too large for one message. Return the entry with its last part."""
+        if position == "start":
+            self._parts = _command_bytes(part)
+        elif self._parts:  # otherwise the recording lacks the first part
+            self._parts += _command_bytes(part)
+        if position != "finish" and len(self._parts) <= _MAX_PLAIN:
+            return []
+
+        pickled = self._parts
+        self._parts = b""
+        return [_read_entry(*_load_pickle(pickled))] if pickled else []
+
+
+def _read_entry(command: Any, index: Any, term: Any) -> Entry:
+    return Entry(int(term), int(index), _command_bytes(command), 0, _read_operations)
 
 
 def _command_bytes(value: Any) -> bytes:
@@ -154,10 +177,7 @@ def _read_append(message: dict[str, Any]) -> dict[str, Any]:
         part = message["transmission"]
         return {**fields, "extra": {"transmission": str(part)[:100] if isinstance(part, _PLAIN) else "?"}}
 
-    entries = [
-        Entry(int(term), int(index), _command_bytes(data), 0, _read_operations)
-        for data, index, term in message.get("entries") or ()
-    ]
+    entries = [_read_entry(*entry) for entry in message.get("entries") or ()]
     return {**fields, "kind": "MsgApp" if entries else "MsgHeartbeat", "entries": entries}
 
 

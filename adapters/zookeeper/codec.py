@@ -24,7 +24,7 @@ from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed, pairs
 from raftmon.monitor.raft.codecs.framings import LengthPrefixedTap, ResumableUnit, UnitProgress
 from raftmon.monitor.raft.conformance.rules import Variant
-from raftmon.monitor.raft.message import CONDITIONAL, Entry, LoggedOperation, RaftMessage
+from raftmon.monitor.raft.message import CONDITIONAL, GUESSED, Entry, LoggedOperation, RaftMessage, VariableEntry
 
 WHY_NOT = "Zab relies on FIFO channels: losing one message of a stream is not a fault that it claims to survive"
 """The reason, for both codecs, why single messages cannot be edited."""
@@ -201,6 +201,8 @@ def _list_kinds_begun(start: bytes) -> tuple[str, ...] | None:
     return _LARGE_KINDS.get(int.from_bytes(start[:_INT_BYTES], "big"))
 
 
+_MAY_BE_RELAYED = "on connections of observers, which a follower may serve"
+_MAY_BE_CATCH_UP = "on connections that were open before the record began, until they showed a leader"
 _FIFO = "Zab relies on FIFO channels, so one message that is {} is not a fault that it claims to survive"
 
 
@@ -222,6 +224,19 @@ def _read_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
         content, offset = buffer_at(data, offset + 4)
         operations.append(_parse_transaction(code, content))
     return tuple(operations)
+
+
+def _read_transaction(epoch: int, zxid: int, data: bytes) -> Entry:
+    """Return a transaction as an entry. A leader encodes it anew for a follower that catches up.
+
+    Whether a digest follows it depends on the leader's settings. And when a server applies a multi that it refuses, it
+    turns all its steps into errors. So only the header is compared, with the paths and values that take effect.
+    """
+    fixed = data[:_TXN_HEADER_BYTES]
+    operations = _read_operations(_TRANSACTION_ENTRY, data)
+    if all(operation.name != "error" for operation in operations):
+        fixed += b"".join(operation.key + operation.value for operation in operations if operation.key)
+    return VariableEntry(epoch, zxid, data, _TRANSACTION_ENTRY, _read_operations, fixed)
 
 
 def _parse_transaction(code: int, data: bytes) -> LoggedOperation:
@@ -246,6 +261,9 @@ class QuorumTap(FramedTap):
         self._is_from_leader = leads
         self._committed = 0
         self._in_snapshot = False
+        self._has_pinged = False
+        # Why the listener may not be the leader of ``epoch``, or empty. Both directions have the same doubt.
+        self._doubt = _MAY_BE_CATCH_UP if joined else ""
 
     def lost(self) -> None:
         self._in_snapshot = False
@@ -281,8 +299,10 @@ class QuorumTap(FramedTap):
         content = raw[_PACKET_HEADER.size : _PACKET_HEADER.size + max(0, size)]
         self._learn_roles(kind, size)
         self._learn_epoch(kind, zxid)
+        self._update_doubt(kind)
 
         message = self.message("", self.epoch, first, mark, raw)
+        message.extra = {GUESSED: self._doubt} if self._doubt else None
         self._set_fields(message, kind, zxid, content)
         message.source = self.channel.source
         message.target = self.channel.target
@@ -301,9 +321,21 @@ class QuorumTap(FramedTap):
             return
         self.peer._is_from_leader = not self._is_from_leader
 
+    def _update_doubt(self, kind: int) -> None:
+        """Decide whether the connection is known to lead from the leader of its epoch to a follower.
+
+        A follower may serve observers with a leader's packets (``observerMasterPort``). And a learner that catches up
+        gets proposals of earlier epochs. That ends before the first ping, after which only followers get proposals.
+        """
+        self._has_pinged |= kind == _PING
+        if kind in (_OBSERVERINFO, _INFORM):
+            self._doubt = self.peer._doubt = _MAY_BE_RELAYED
+        elif kind == _FOLLOWERINFO or (kind == _PROPOSAL and self._has_pinged):
+            self._doubt = self.peer._doubt = ""
+
     def _learn_epoch(self, kind: int, zxid: int) -> None:
         """Set the epoch of both directions from the leader's announcement, or from a later zxid if that was missed."""
-        if kind in (_LEADERINFO, _NEWLEADER):
+        if kind in (_LEADERINFO, _NEWLEADER) or (kind == _PING and self._is_from_leader and self._doubt and zxid > 0):
             self.epoch = self.peer.epoch = (zxid >> _EPOCH_SHIFT) & 0x7FFFFFFF
         elif not self.epoch and kind in (_PROPOSAL, _COMMIT, _PING) and zxid > 0:
             self.epoch = self.peer.epoch = zxid >> _EPOCH_SHIFT
@@ -317,7 +349,7 @@ class QuorumTap(FramedTap):
                 content = content[_SERVER_ID_BYTES:]  # the designated leader precedes the transaction
             message.kind = "MsgApp"  # with index 0, because the preceding index is unknown
             message.log_term = epoch
-            message.entries = (Entry(epoch, index, content, _TRANSACTION_ENTRY, _read_operations),)
+            message.entries = (_read_transaction(epoch, index, content),)
             if kind != _PROPOSAL:  # observers are informed only of committed transactions
                 self._committed = max(self._committed, index)
             message.commit = self._committed

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 from raftmon.driver.analysis.messages.omissions import describe_omissions
 from raftmon.driver.quantities import counted
 from raftmon.driver.wrapping import print_columns, print_wrapped
-from raftmon.monitor.raft.checks import list_never_at_stake
+from raftmon.monitor.raft.checks import describe_left_out, list_never_at_stake
 from raftmon.monitor.raft.conformance.rules import UNSEEN
 from raftmon.monitor.raft.inferences import describe_doubts, list_doubted
 from raftmon.monitor.raft.violations import LIMITS
@@ -283,7 +283,7 @@ def _print_rules(stats: dict[str, Any]) -> None:
     if conformance.get("complete") is False:
         why = (conformance.get("not_asked") or {}).get("why", "bytes of the record are missing")
         print(f"{why}: from then on, rules that need every message were skipped")
-    for clause in describe_doubts(stats):
+    for clause in (*describe_left_out(stats), *describe_doubts(stats)):
         print(clause)
     for name, reason in conformance.get("excused", {}).items():
         print(f"{name} was skipped after {reason}")

@@ -162,6 +162,10 @@ class HalfStream:
                 break
         return items
 
+    def lacks_acknowledged(self) -> bool:
+        """Whether the receiver has acknowledged bytes that the capture lacks. A FIN counts as one byte, and is none."""
+        return self.acked_to is not None and self._ahead(self.acked_to) > 1
+
     def finish(self) -> list[Item]:
         """Return all buffered items with the holes between them, because no more segments will come."""
         items: list[Item] = []
@@ -429,6 +433,10 @@ class StreamTable:
             for direction in (half, half.peer):
                 direction.is_edited = True
                 direction.acked_to = None
+
+    def lacks_acknowledged(self) -> bool:
+        """Whether a connection lacks its last bytes. That is no hole yet, because no later segment has come."""
+        return any(half.lacks_acknowledged() for half in self._halves.values())
 
     def find_next_seq(self, key: bytes) -> int | None:
         """Return the sequence number of a direction's first byte that was not seen yet, or None if it is unknown."""

@@ -53,7 +53,20 @@ def describe_coverage(summary: Mapping[str, Any]) -> list[str]:
     # A rule is excused if raftmon itself forged or changed a message on which it relies.
     excused = (summary.get("conformance") or {}).get("excused", {})
     clauses = [f"{rule} was not checked after {reason}" for rule, reason in excused.items()]
-    return [*clauses, *describe_doubts(summary)]
+    return [*clauses, *describe_left_out(summary), *describe_doubts(summary)]
+
+
+def describe_left_out(summary: Mapping[str, Any]) -> list[str]:
+    """Return one clause for each premise that was in doubt, with the rules or kinds of messages that it concerns."""
+    subjects: dict[str, list[str]] = {}
+    for subject, where in (summary.get("conformance") or {}).get("left_out", {}).items():
+        subjects.setdefault(where, []).append(subject)
+
+    clauses = []
+    for where, names in subjects.items():
+        verb = "was" if len(names) == 1 else "were"
+        clauses.append(f"{', '.join(names)} {verb} not checked {where}")
+    return clauses
 
 
 class MessageChecks:
@@ -127,6 +140,7 @@ class MessageChecks:
                 "not_asked": None if checker.complete else not_asked,
                 "deviations": checker.deviations,
                 "excused": checker.tampering.excused,
+                "left_out": checker.left_out,
                 "rules": rules,
             },
         }

@@ -128,6 +128,7 @@ class Decoder:
         self._forgiving = forgiving
         self._out: list[RaftMessage] = []  # decoded, and not yet returned
         self._joined = False  # whether the capture lacks the beginning of a connection
+        self._lacks_last_bytes = False  # of a connection
         self._next_channel = 1
         self.codecs = tuple(codecs)
         self._clusters: dict[str, str] = {}  # system -> the first cluster of it
@@ -219,7 +220,11 @@ class Decoder:
 
     def lacks_packets(self) -> bool:
         """Whether packets of a connection were not captured, at its beginning or later."""
-        return bool(self.streams.hole_bytes) or self._joined
+        return bool(self.streams.hole_bytes) or self._joined or self._lacks_last_bytes
+
+    def look_for_missing_ends(self) -> None:
+        """Note if a connection lacks its last bytes. No hole shows that, so all connections have to be searched."""
+        self._lacks_last_bytes = self._lacks_last_bytes or self.streams.lacks_acknowledged()
 
     def what_is_missing(self) -> str:
         """Describe which bytes between nodes are missing or were not read. Empty if there are none."""
@@ -230,6 +235,8 @@ class Decoder:
             return f"{self.streams.hole_bytes:,} bytes that were sent are not in the record"
         if self._joined or self.taps.skipped or self.lost_at_join:
             return "a connection was open before the record began"
+        if self._lacks_last_bytes:
+            return "the last bytes of a connection are not in the record"
         return ""
 
     # What the codecs call (codecs.base.Output).

@@ -40,6 +40,8 @@ KINDS: tuple[str, ...] = (
 
 APPEND_END = "append_end"
 """In ``extra`` of a MsgAppResp whose ``index`` is below the end of its append: that end, which the leader may count."""
+GUESSED = "guessed"
+"""In ``extra`` of a message whose meaning its codec cannot be sure of: a phrase that says where. No check reads it."""
 LEADER_KINDS = frozenset({"MsgApp", "MsgHeartbeat", "MsgSnap", "MsgTimeoutNow"})
 """The kinds that only the leader of a term sends."""
 
@@ -105,6 +107,13 @@ class Entry:
     def operations(self) -> tuple[LoggedOperation, ...]:
         """Decode the entry's operations. A transaction's nested operations are included. The result is never empty."""
         return self.reader(self.type, self.data)
+
+
+@dataclass(slots=True)
+class VariableEntry(Entry):
+    """An entry whose ``data`` a correct node may encode differently each time. Checks compare only ``fixed``."""
+
+    fixed: bytes = b""
 
 
 @dataclass(slots=True)

@@ -12,7 +12,8 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import NamedTuple
 
-from raftmon.monitor.raft.message import Entry, RaftMessage
+from raftmon.monitor.raft.directory import is_loopback, same_host
+from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
 from raftmon.monitor.raft.variant import Variant
 from raftmon.monitor.raft.violations import Fact
 
@@ -75,6 +76,7 @@ class Voters:
     - ``elected``: the candidacy of each term's leader, if it was recorded
     - ``founders``: the first members, or None unless the recording has every election since the cluster was new
     - ``receivers``: the nodes to which each node was seen to send
+    - ``peer_hosts``: the hosts of those nodes
     - ``has_responses``: whether any response to a request for a vote was decoded
     """
 
@@ -85,12 +87,21 @@ class Voters:
     founders: set[str] | None = None
     receivers: dict[str, set[str]] = field(default_factory=dict)
     has_responses: bool = False
+    peer_hosts: dict[str, set[str]] = field(default_factory=dict)
 
     def add_link(self, source: str, target: str) -> None:
         """Record that the recording has messages from ``source`` to ``target``."""
         self.receivers.setdefault(source, set()).add(target)
         if self.founders is not None and not self.changes:
             self.founders.update((source, target))
+
+    def add_peer_host(self, source: str, target: str, channel: Channel) -> None:
+        """Record the host to which a node sends. Where nodes share an address, each counts as a host of its own."""
+        host = channel.target_address.rpartition(":")[0]
+        if not host or is_loopback(host) or same_host(channel.source_address, channel.target_address):
+            host = target
+        if source in self.receivers and len(self.peer_hosts.setdefault(source, set())) < 2:
+            self.peer_hosts[source].add(host)
 
     def add_request(self, message: RaftMessage, source: str, target: str, fact: Fact) -> None:
         """Record a request for a vote."""
@@ -216,8 +227,11 @@ class Voters:
         return target in self.receivers[source] or source in self.receivers.get(target, ())
 
     def sees_links_of(self, node: str) -> bool:
-        """Whether a node was seen to send to several others. A capture on another host has only one of its links."""
-        return len(self.receivers.get(node, ())) > 1
+        """Whether a node was seen to send to several others. A capture on another host has only one of its links.
+
+        That host may have had several nodes in turn, as when a member is replaced. So the hosts must differ too.
+        """
+        return len(self.receivers.get(node, ())) > 1 and len(self.peer_hosts.get(node, ())) > 1
 
     def can_count(self, term: int) -> bool:
         """Whether the election of a term's leader and its links are in the recording."""
@@ -249,13 +263,18 @@ class Voters:
         if self.founders is not None:
             self.founders = set(map(name_of, self.founders))
 
-        receivers: dict[str, set[str]] = {}
-        for source, targets in self.receivers.items():
-            receivers.setdefault(name_of(source), set()).update(map(name_of, targets))
-        self.receivers = receivers
+        self.receivers = _rename_peers(self.receivers, name_of)
+        self.peer_hosts = _rename_peers(self.peer_hosts, name_of)
 
     def forget(self) -> None:
         """Remove the older half of the candidacies if there are too many."""
         if len(self.candidacies) > _MAX_CANDIDACIES:
             for key in list(islice(self.candidacies, _MAX_CANDIDACIES // 2)):
                 del self.candidacies[key]
+
+
+def _rename_peers(peers_by_node: dict[str, set[str]], name_of: Callable[[str], str]) -> dict[str, set[str]]:
+    renamed: dict[str, set[str]] = {}
+    for node, peers in peers_by_node.items():
+        renamed.setdefault(name_of(node), set()).update(map(name_of, peers))
+    return renamed

@@ -187,6 +187,8 @@ class MessageRecord:
 
     def _store_states(self, time_ns: int) -> None:
         self._state_due_ns = time_ns + _STATE_EVERY_NS
+        if self.checks.conformance.violations and self.checks.conformance.complete:
+            self.decoder.look_for_missing_ends()  # a gap withdraws only the violations shortly before it is noticed
         self._report_missing_bytes()
         self.store.add_states(time_ns, self.checks.tracker)
         if GROUPS in self.decoder.taps.inferences.facts:
@@ -279,6 +281,7 @@ class MessageRecord:
         self._check_logged(self.fates.finish())
 
         # Complete the checks, and withdraw violations that gaps or doubts may explain.
+        self.decoder.look_for_missing_ends()
         self._report_missing_bytes()
         if self.decoder.lacks_packets():
             for violation in self.checks.conformance.withdraw_before_gap():
@@ -316,7 +319,9 @@ class MessageRecord:
             return
 
         self.store.settle()  # commits, so that the search sees all messages
-        violations, check_count = unsent(self.store.path, directory.renamed, directory.incarnations)
+        violations, check_count = unsent(
+            self.store.path, directory.renamed, directory.incarnations, conformance.upholds_unsent
+        )
         conformance.checked[SENT_ALL] = check_count
         if violations and conformance.tampering.excuses(SENT_ALL, self.decoder.now_ns):
             return  # raftmon itself forged or changed messages

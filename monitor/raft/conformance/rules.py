@@ -206,7 +206,7 @@ NODE_RULES = (
     Rule(
         name="transfer",
         statement="only the leader of a term sends TimeoutNow (3.10)",
-        unseen="messages before the record began",
+        unseen="terms whose election is not in the record; candidates that lost",
         applies=always,
         occasion=None,
         needs_whole_record=True,
@@ -217,7 +217,10 @@ NODE_RULES = (
     Rule(
         name="pre_vote",
         statement="a term rises only after a pre-vote was won (9.6)",
-        unseen="terms in which no node asked for a pre-vote; a candidate that had a pre-vote for the term before",
+        unseen=(
+            "terms in which no node asked for a pre-vote; a candidate that had a pre-vote for the term before; nodes "
+            "that may run without pre-votes"
+        ),
         applies=lambda variant, _channel: variant.pre_vote,
         occasion=None,
         needs_whole_record=True,
@@ -228,7 +231,7 @@ NODE_RULES = (
     Rule(
         name="snapshot",
         statement="a snapshot covers only what may be committed (5.1)",
-        unseen="acknowledgements before the record began",
+        unseen="acknowledgements before the record began; a snapshot that may be a restored backup",
         applies=always,
         occasion=None,
         needs_whole_record=True,
@@ -272,7 +275,10 @@ NODE_RULES = (
     Rule(
         name=SENT_ALL,
         statement="a follower is sent each committed entry, or a snapshot that covers it (3.5)",
-        unseen="entries from before the record began, and the last ones; checked when the recording is complete",
+        unseen=(
+            "entries from before the record began, and the last ones; nodes whose links may not all be recorded; logs "
+            "from which the server removes entries"
+        ),
         applies=always,
         occasion=None,
         needs_whole_record=True,

@@ -4,6 +4,7 @@ A follower that acknowledges an entry has all entries before it (Ongaro 2014, se
 Serafini 2011, section III). So each committed entry up to there was sent to it, was covered by a snapshot, or was its
 own. Entries that a node had before the recording began are assumed to be correct. An entry counts as sent whatever
 happened to the message, and whenever it was sent, unless a snapshot came in between.
+``ConformanceChecker.upholds_unsent`` verifies the premises.
 
 Pure: ``Coverage`` gets the appends, snapshots and acknowledgements of one recording in their order.
 """
@@ -13,7 +14,7 @@ from __future__ import annotations
 import bisect
 import sqlite3
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -206,16 +207,23 @@ _QUERY = """
 """
 
 
-def unsent(path: Path, renamed: Mapping[str, str], incarnations: Incarnations) -> tuple[list[Violation], int]:
+def unsent(
+    path: Path,
+    renamed: Mapping[str, str],
+    incarnations: Incarnations,
+    upholds: Callable[[str, str, int], bool] = lambda _group, _node, _last_index: True,
+) -> tuple[list[Violation], int]:
     """Check in a database that nodes were sent the committed entries that they acknowledged.
 
     Returns the violations and the number of checks. ``renamed`` maps ids to the names that nodes got later.
+    ``upholds`` says whether the recording can prove that a node missed entries.
     """
     groups: defaultdict[str, Coverage] = defaultdict(Coverage)
     with open_messages(path) as connection:
         gaps = list(_feed(connection, groups, renamed, incarnations))  # those found at snapshots
         gaps += [(name, missed) for name, group in groups.items() for missed in group.missed()]
-        violations = [_violation(connection, group, missed) for group, missed in gaps]
+        proven = [(group, missed) for group, missed in gaps if upholds(group, missed.node, missed.last)]
+        violations = [_violation(connection, group, missed) for group, missed in proven]
     return violations, sum(group.checked for group in groups.values())
 
 

@@ -11,6 +11,7 @@ from raftmon.adapters.hashicorp.codec import instead_of
 from raftmon.monitor.raft.checks import MessageChecks
 from raftmon.monitor.raft.codecs.table import variants_of
 from raftmon.monitor.raft.decoder import Decoder
+from raftmon.monitor.raft.message import GUESSED
 from tests.monitor.raft.codecs.test_units import read, streams, units
 from tests.monitor.raft.wire import Wire
 
@@ -132,3 +133,27 @@ def test_that_byte_stays_where_a_rule_takes_the_first_message() -> None:
         assert instead == b"\x01" + (instead_of(plain[0][0]) or b"")
         count += 1
     assert count
+
+
+def test_a_joined_connection_pairs_votes_and_guesses_none() -> None:
+    wire = Wire(Decoder(), syn=False)
+    wire.server(pack("") + pack({"Granted": True, "Term": 6}))  # its request was sent before the capture began
+    for kind in (4, 1):
+        wire.client(vote(7, kind))
+        wire.server(answer(Granted=True, Term=7))
+
+    responses = [(sent.kind, GUESSED in (sent.extra or {})) for sent in wire.messages if sent.kind.endswith("Resp")]
+    assert responses == [("MsgVoteResp", True), ("MsgPreVoteResp", False), ("MsgVoteResp", False)]
+
+
+@pytest.mark.parametrize("names", [{}, {"10.77.1.2": "n1", "10.77.2.2": "n2"}])
+def test_a_hand_over_without_an_address_ends_no_check(names: dict[str, str]) -> None:
+    wire = Wire(Decoder(names))
+    wire.client(b"\x03" + pack({"ProtocolVersion": 3}))
+    wire.server(pack("") + pack({"ProtocolVersion": 3}))
+    checks = MessageChecks(variants=variants_of())
+    for sent in wire.messages:
+        checks.feed(sent, None, True)
+
+    assert [sent.source for sent in wire.messages] == (["n2", "n1"] if names else [None, "10.77.1.2:2380"])
+    assert checks.conformance.complete

@@ -58,6 +58,7 @@ def named_codec(text: str, signatures: tuple[bytes, ...] = ()) -> Codec:
             heartbeats_commit=True,
             asks_voters=True,
             founding_term=0,
+            restores_by_snapshot=True,  # the library may be hashicorp/raft
             sends_connected=(transports.RESULTS,),
         ),
         settings=text,

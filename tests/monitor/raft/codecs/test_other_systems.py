@@ -225,3 +225,24 @@ def test_a_nats_snapshot_that_is_sent_to_catch_up_is_no_entry_of_the_log() -> No
     checker = InvariantChecker({})
     assert [violation for message in wire.messages for violation in checker.feed(message)] == []
     assert checker.checked["log_matching"] == 2
+
+
+@pytest.mark.parametrize("lost", [None, "start", "process"])
+def test_an_entry_that_pysyncobj_sends_in_parts_comes_with_its_last_part(lost: str | None) -> None:
+    wire = Wire(Decoder())
+    wire.client(frame_pickle("10.77.2.2:4321"))
+    pickled = pickle.dumps((b"\0" + b"x" * 300, 8, 2), protocol=2)
+    append = {"type": "append_entries", "term": 2, "commit_index": 7, "prevLogIdx": 7, "prevLogTerm": 2}
+    wire.server(frame_pickle({**append, "entries": []}))
+    for position, part in (("start", pickled[:100]), ("process", pickled[100:200]), ("finish", pickled[200:])):
+        wire.server(frame_pickle({**append, "transmission": position, "data": part}), lost=position == lost)
+    wire.messages += wire.decoder.finish()
+
+    entries = [(entry.term, entry.index, len(entry.data)) for sent in wire.messages for entry in sent.entries]
+    assert entries == ([] if lost else [(2, 8, 301)])
+    assert wire.decoder.taps.unparsed == 0
+
+
+def frame_pickle(content: object) -> bytes:
+    body = zlib.compress(pickle.dumps(content, protocol=2))
+    return len(body).to_bytes(4, "little") + body

@@ -140,8 +140,13 @@ FORGED: dict[str, tuple[RaftMessage, ...]] = {
     ),
     "one_role": (append(5, 10), ACK, message("MsgApp", "n2", "n3", 5, packet=9)),
     "first_entry": (append(5, 10, log_term=4, packet=9),),
-    "transfer": (message("MsgTimeoutNow", "n1", "n2", 5, packet=9),),
+    "transfer": (
+        message("MsgVote", "n3", "n1", 5),
+        message("MsgVoteResp", "n1", "n3", 5),
+        message("MsgTimeoutNow", "n1", "n2", 5, packet=9),
+    ),
     "pre_vote": (
+        message("MsgHeartbeatResp", "n2", "n1", 5, stream="message"),
         message("MsgPreVote", "n3", "n2", 6, packet=7),
         message("MsgPreVoteResp", "n2", "n3", 6),
         message("MsgHeartbeatResp", "n2", "n1", 6, stream="message", packet=9),
