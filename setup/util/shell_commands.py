@@ -14,10 +14,14 @@ def format_command(*words: object) -> str:
 
     In a sentence, put the result between backticks, or at the end after a colon. ``raftmon.driver.wrapping`` then
     breaks it so that it still runs. A secret in an option is replaced by its reference, which raftmon resolves.
+    While this process has a secret, the program of ``--client`` lacks its arguments.
     """
     texts = [str(word) for word in words]
     for index, before, option in find_option_values(texts, "system-option"):
         texts[index] = before + refer_to_secret(option)
+    if list_secrets():
+        for index, before, command in find_option_values(texts, "client"):
+            texts[index] = f"{before}{name_program(command)} ARGUMENTS"
     return " ".join(map(_quote, texts))
 
 

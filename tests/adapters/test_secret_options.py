@@ -195,3 +195,10 @@ def test_a_short_secret_is_replaced_only_as_a_word(monkeypatch):
     monkeypatch.setenv("RAFTMON_PASSWORD", "etcd")
     monkeypatch.setenv("RAFTMON_SECRET_EMPTY", "")
     assert redact("etcdserver: refused root:etcd@n1") == "etcdserver: refused root:$RAFTMON_PASSWORD@n1"
+
+
+def test_a_printed_command_lacks_the_arguments_of_a_program_only_with_a_secret(monkeypatch):
+    words = ("run", "--client", "app x", "--client=other y")
+    assert format_command(*words) == "run --client 'app x' '--client=other y'"
+    monkeypatch.setenv("RAFTMON_PASSWORD", "MARKER")
+    assert format_command(*words) == "run --client 'app ARGUMENTS' '--client=other ARGUMENTS'"

@@ -31,7 +31,7 @@ def steps_of(config: RunConfig, faults: Sequence[PlannedFault]) -> list[str]:
         keys = f" on {config.keys} key{'s' if config.keys > 1 else ''}"
     work = f"{config.clients} clients do {config.workload}{keys} for {config.duration_s:g} s"
     if config.programs:
-        work = f"clients run {' and '.join(config.programs)}"
+        work = f"clients run {' and '.join(config.to_json()['programs'])}"  # without arguments that are private
     return [work, *config.rules, *map(fault_text, faults)]
 
 
