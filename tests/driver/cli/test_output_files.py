@@ -36,7 +36,7 @@ COMMAND_LINES = {
     "atlas": f"--systems memory --faults none --runs 1 {{}} -- {_SHORT_RUN}",
     "change-check": f"--from etcd@3.4.23 --to etcd --faults none --runs 1 --most-runs 1 {{}} -- {_SHORT_RUN}",
     "check": "store/history.jsonl {}",
-    "compare": f"--systems memory {{}} -- --fault none {_SHORT_RUN}",
+    "compare": "--systems etcd {} -- --fault kill-follower@1s..2s --duration 3 --rate 20",
     "compare --markdown": "--scenarios all --systems etcd@3.5.30 --repeat 0 {}",
     "convert": "store/history.jsonl {}",
     "decode": "store/packets.pcapng {}",
