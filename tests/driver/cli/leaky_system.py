@@ -21,7 +21,6 @@ class LeakySystem(EtcdAdapter):
         spellings = (str, quote, quote_plus, json.dumps, lambda text: base64.b64encode(text.encode()).decode())
         quoted = "&".join(spell(secret) for spell in spellings for secret in secrets)
         self._error = f"502 for url:\n<h1>Bad Gateway</h1>\nhttp://n1/kv?{quoted}"
-        self._writes = itertools.count(1)
         self._kinds = itertools.cycle((Definite, Definite, Indefinite, ConnectionError))
         super().__init__(options)
 
@@ -33,7 +32,10 @@ class LeakySystem(EtcdAdapter):
 
     def _refuse_later(self, operation):
         def call(*arguments, **options):
-            if next(self._writes) > _SERVED_WRITES:
+            with Path(__file__).with_name("writes").open("ab") as writes:  # each may have its own process
+                writes.write(b".")
+                count = writes.tell()
+            if count > _SERVED_WRITES:
                 Path(__file__).with_name("quoted").touch()
                 raise next(self._kinds)(self._error)
             return operation(*arguments, **options)

@@ -6,6 +6,7 @@ The commands and their output files come from the parsers.
 import base64
 import importlib
 import importlib.util
+import re
 import shlex
 import shutil
 from pathlib import Path
@@ -41,8 +42,8 @@ RECORDING = {
     "long-atlas": f"atlas --systems leaky.py --faults none --runs 1 -- {_SECRETS} --nodes 1 {_PROGRAM}",
     "long-change-check": f"change-check --system leaky.py --from etcd --to etcd@3.4.23 --faults none --runs 1 "
     f"--most-runs 1 -- {_SECRETS} --nodes 1 {_PROGRAM}",
-    "long-upgrade-check": "upgrade-check --system leaky.py --from etcd@3.4.23 --to etcd --programs 0 "
-    f"-- {_SECRETS} --rate 30",
+    "long-upgrade-check": "upgrade-check --from etcd@3.4.23 --to etcd --programs 0 "
+    f"-- --system-option 'user=root:{PASSWORD}' {_PROGRAM}",
     "long-explore": f"explore {_LEAKY} --minutes 0.1 --duration 3 --rate 30 --faults kill-leader --confirm 1",
     "long-search-api": f"search {_LEAKY} --only api --minutes 0.1 --jobs 1",
     "long-search-orders": f"search {_LEAKY} --only orders --minutes 0.1 --jobs 1",
@@ -84,7 +85,8 @@ def type_command(folder, line):
             words.insert(0, f"{option}={command}{option}{Path(action.metavar).suffix}")
     done = raftmon(command, *words, cwd=folder, input="write x 5 through n1\ngo 0.2s\n" * 4 + "save steps.py\n")
     assert done.returncode != 64, done.stdout + done.stderr
-    return done.stdout + done.stderr
+    # A run passes on what the user's program prints. It must not quote that anywhere else.
+    return re.sub(r"(?m)^app refuses .*", "", done.stdout + done.stderr)
 
 
 def find_leaks(folder, screen):
@@ -111,7 +113,7 @@ def read_content(path):
 @pytest.mark.parametrize("case", [*RECORDING, "long-replay"])
 def test_no_secret_is_printed_or_shared(tmp_path, monkeypatch, case):
     shutil.copy(Path(__file__).with_name("leaky_system.py"), tmp_path / "leaky.py")
-    (tmp_path / "app.sh").write_text('echo "invalid: $@"; touch quoted; exit 3')
+    (tmp_path / "app.sh").write_text('echo "app refuses $@"; touch quoted; exit 3')
     monkeypatch.setenv("PATH", str(resolve("etcd").path.parent), prepend=":")
     screen = type_command(tmp_path, RECORDING.get(case, RECORDING["long-program"]))
     assert (tmp_path / "quoted").exists(), f"no program and no client has quoted the secrets:\n{screen}"
