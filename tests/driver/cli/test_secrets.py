@@ -116,7 +116,8 @@ def test_no_secret_is_printed_or_shared(tmp_path, monkeypatch, case):
     (tmp_path / "app.sh").write_text('echo "app refuses $@"; touch quoted; exit 3')
     monkeypatch.setenv("PATH", str(resolve("etcd").path.parent), prepend=":")
     screen = type_command(tmp_path, RECORDING.get(case, RECORDING["long-program"]))
-    assert (tmp_path / "quoted").exists(), f"no program and no client has quoted the secrets:\n{screen}"
+    if case != "long-step":  # on etcd, it has a client of its own
+        assert (tmp_path / "quoted").exists(), f"no program and no client has quoted the secrets:\n{screen}"
 
     if case == "run":
         screen += type_command(tmp_path, "messages --trace op:slowest")
