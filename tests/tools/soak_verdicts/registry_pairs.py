@@ -147,10 +147,10 @@ def judge_pair(pair: Pair, incidents: Mapping[str, Sequence[Row]]) -> Iterator[M
             [row for row in incidents[side] if not is_of_cluster or row["node"] is None]
             for side in ("both", "first", "second")
         )
-        if first and not second:
+        if first and not incidents["second"]:
             yield from _judge_decoy(pair.second, both, first)
-            if both and not any(pair.first in row["causes"] for row in both):
-                yield Mistake("a harmful fault is left out", f"{pair.first}: {[row['text'] for row in both]}")
+        if first and both and not second and not any(pair.first in row["causes"] for row in both):
+            yield Mistake("a harmful fault is left out", f"{pair.first}: {[row['text'] for row in both]}")
 
         # Election timeouts are random, and a split vote doubles them.
         alone_ms = max((row["ms"] for row in (*first, *second)), default=0)
