@@ -20,6 +20,7 @@ from raftmon.setup.util.events import (
     NodeKilled,
     NodePaused,
     NodeStopped,
+    OperationCalled,
     RuleSignalled,
     RulesPaused,
     RulesResumed,
@@ -152,7 +153,7 @@ def list_faults(results: StoredResults, log: RunLog, counters: StoredCounters) -
         fault = _read_row(row)
         own = {step: None for step in steps if _is_part_of(step, fault, row.get("start_ns") or fault.start_ns)}
         steps = [step for step in steps if step not in own]
-        faults.append(_add_steps(fault, list(own), row))
+        faults.append(_add_calls(_add_steps(fault, list(own), row), log))
     faults += [*rules, *(step for step in steps if step.cuts)]
     pauses = list(_list_pauses(log))
     faults = [_leave_out(pauses, each) if each.is_in_monitor else each for each in faults]
@@ -328,6 +329,17 @@ def _add_steps(fault: ActedFault, steps: list[ActedFault], row: Mapping[str, Any
         in_force=periods or None,
         kinds=fault.kinds.union(*(step.kinds for step in steps)),
     )
+
+
+def _add_calls(fault: ActedFault, log: RunLog) -> ActedFault:
+    """Confine an operation of the API to its calls, and to the nodes that they reached."""
+    calls = [call for call in log.select(OperationCalled) if call.fault == fault.name]
+    calls = [call for call in calls if fault.start_ns <= call.time_ns <= (fault.stop_ns or NEVER)]
+    if not calls:
+        return fault
+    periods = tuple(InForce(call.time_ns - call.took_ns, call.time_ns) for call in calls)
+    nodes = frozenset(node for call in calls for node in call.nodes)
+    return fault._replace(stop_ns=calls[-1].time_ns, nodes=nodes, in_force=periods)
 
 
 def _read_repeated_cut(cut: Mapping[str, Any], steps: Sequence[ActedFault]) -> InForce:

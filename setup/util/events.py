@@ -391,6 +391,15 @@ class FaultNotHealed(FaultEvent):
     """The heal of a fault raised an exception."""
 
 
+@_event("operation called")
+class OperationCalled(RunEvent):
+    """A call of the API that a ``fault`` made has ended after ``took_ns``. It reached ``nodes``."""
+
+    fault: str
+    nodes: list[str]
+    took_ns: int
+
+
 @_event("clock shifted")
 class ClockShifted(RunEvent):
     """The wall clocks of ``nodes`` are ``offset_ns`` ahead, and from here on gain ``rate`` of the time that goes by.

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+import time
 from collections.abc import Callable
 from functools import partial
 from random import Random
@@ -23,24 +24,32 @@ from raftmon.driver.run.cluster.first_act import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.util.events import OperationCalled
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.waiting import until
 
-Operation = Callable[[Any, Target, str, Random], Callable[[], str]]
-"""Chooses the nodes, which may wait for a leader. The returned function makes the call, and describes it."""
+_Call = tuple[tuple[str, ...], Callable[[], str]]
+Operation = Callable[[Any, Target, str, Random], _Call]
+"""Chooses the nodes, which may wait for a leader. Returns those that the call reaches, and a function that makes the
+call and describes it."""
 
 
-def _on_nodes(call: str) -> Operation:
-    """Return the operation that calls this method of the adapter for each selected node."""
+def _on_nodes(call: str, *, is_replicated: bool = False) -> Operation:
+    """Return the operation that calls this method of the adapter for each selected node.
 
-    def operate(system: Any, target: Target, selector: str, random: Random) -> Callable[[], str]:
-        hosts = [target.topology.host(node) for node in select(selector, target, random)]
-        return lambda: "; ".join(str(getattr(system, call)(host, CALL_S)) for host in hosts)
+    One that ``is_replicated`` goes through the log, so that every node carries it out.
+    """
+
+    def operate(system: Any, target: Target, selector: str, random: Random) -> _Call:
+        nodes = select(selector, target, random)
+        hosts = [target.topology.host(node) for node in nodes]
+        reached = target.topology.node_names() if is_replicated else nodes
+        return reached, lambda: "; ".join(str(getattr(system, call)(host, CALL_S)) for host in hosts)
 
     return operate
 
 
-def _move_leader(system: Any, target: Target, selector: str, random: Random) -> Callable[[], str]:
+def _move_leader(system: Any, target: Target, selector: str, random: Random) -> _Call:
     leader = need_leader(target)
     others = [node for node in target.topology.node_names() if node != leader and node in target.alive()]
     if not others:
@@ -48,13 +57,14 @@ def _move_leader(system: Any, target: Target, selector: str, random: Random) -> 
     if selector in target.topology.node_names() and selector not in others:
         raise Unavailable(f"{selector} {'leads already' if selector == leader else 'is not running'}")
     successor = selector if selector in others else random.choice(others)
-    return lambda: str(system.move_leader(target.topology.host(leader), target.topology.host(successor), CALL_S))
+    hosts = target.topology.host(leader), target.topology.host(successor)
+    return (leader, successor), lambda: str(system.move_leader(*hosts, CALL_S))
 
 
 OPERATIONS: dict[str, tuple[type, Operation]] = {
-    "compact": (Compact, _on_nodes("compact")),
+    "compact": (Compact, _on_nodes("compact", is_replicated=True)),
     "defragment": (Defragment, _on_nodes("defragment")),
-    "enable-authentication": (Authentication, _on_nodes("enable_authentication")),
+    "enable-authentication": (Authentication, _on_nodes("enable_authentication", is_replicated=True)),
     "move-leader": (MoveLeader, _move_leader),
     "snapshot": (Snapshot, _on_nodes("snapshot")),
 }
@@ -88,9 +98,13 @@ class ApiFault(OnNodes):
 
     def _run_once(self, target: Target, random: Random) -> None:
         try:
-            call = self._operation(target.capability(self.needs[0]), target, self._selector, random)
-            note_act()
-            self._done.append(call())
+            nodes, call = self._operation(target.capability(self.needs[0]), target, self._selector, random)
+            call_ns = note_act()
+            try:
+                self._done.append(call())
+            finally:  # a call that timed out may have kept the nodes busy too
+                took_ns = time.monotonic_ns() - call_ns
+                target.log.record(OperationCalled(fault=self.name, nodes=list(nodes), took_ns=took_ns))
         except (RaftmonError, Unavailable, Definite, Indefinite) as error:
             self._refused.append(str(error))
 

@@ -16,7 +16,7 @@ from raftmon.driver.histories.outage import Outage
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.treatment import RuleEffect
-from raftmon.setup.util.events import MemberChanged, NodeStarted, RuleSignalled, Status
+from raftmon.setup.util.events import MemberChanged, NodeStarted, OperationCalled, RuleSignalled, Status
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
 from tests.driver.analysis.account.test_roles import MS, WAITED, elect_n2, lead
@@ -391,3 +391,14 @@ def test_a_rule_of_the_topology_has_the_name_of_its_option(owner, topology, name
 def test_a_slow_disk_has_the_wait_of_its_option(options, wait_ms):
     row = {"name": "slow-disk", "did": "slow", "start_ns": 1, "options": options}
     assert list_faults({"faults": [row]}, RunLog(), {})[0].wait_ns == wait_ms * MS
+
+
+@pytest.mark.parametrize(
+    ("node", "call_ms", "causes"),
+    [("n3", (1000, 3000), ("defragment",)), ("n3", (200, 400), ()), ("n3", (1000, 1030), ()), ("n2", (1000, 3000), ())],
+)
+def test_an_operation_acts_from_its_call_to_its_response_on_its_nodes(explain, node, call_ms, causes):
+    row = {"name": "defragment", "did": "done", "start_ns": 200 * MS, "mechanisms": ["maintenance"]}
+    start_ns, stop_ns = call_ms[0] * MS, call_ms[1] * MS
+    call = OperationCalled(fault="defragment", nodes=[node], time_ns=stop_ns, took_ns=stop_ns - start_ns)
+    assert explain("n3", 3.0, [], *list_faults({"faults": [row]}, RunLog([call]), {})).causes == causes
