@@ -15,6 +15,10 @@ OTHER_STATUS_FILE = "other-status.txt"
 """The file in a run's folder from which the clients of all processes read ``FileReport.other_status``."""
 OUTRANKED_FILE = "outranked-patterns.txt"
 """The same for ``FileReport.outranked``."""
+UNSEEN_STATUS_FILE = "unseen-status.txt"
+"""The same for ``FileReport.unseen_status``."""
+DOUBT_FILE = "doubted-response.txt"
+"""The file in a run's folder in which a client quotes the first response that it has doubted."""
 
 
 class LogView(NamedTuple):
@@ -44,6 +48,7 @@ class FileReport:
     With a ``mistake``, no verdict could be trusted. With a ``warning``, some reads fail. Both name the line to add.
     ``other_status`` is a pattern for the responses to writes that are no acknowledgement although the file does not
     say so, or empty. ``outranked`` names the patterns that do not count in a response which also matches ``failed``.
+    ``unseen_status`` is a pattern for a status that no served request had, not even one of a missing key, or empty.
     """
 
     rows: Sequence[ResponseRow] = ()
@@ -52,6 +57,7 @@ class FileReport:
     is_settled: bool = True
     other_status: str = ""
     outranked: tuple[str, ...] = ()
+    unseen_status: str = ""
 
 
 class FileChecker(Protocol):

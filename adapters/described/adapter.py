@@ -28,7 +28,7 @@ from raftmon.adapters.described.templates import (
     parse_command,
 )
 from raftmon.adapters.described.transports import CommandRequest, HttpRequest, LineRequest, RequestTemplate
-from raftmon.adapters.file_check import OTHER_STATUS_FILE, OUTRANKED_FILE, LogView
+from raftmon.adapters.file_check import DOUBT_FILE, OTHER_STATUS_FILE, OUTRANKED_FILE, UNSEEN_STATUS_FILE, LogView
 from raftmon.adapters.hooks import SURVIVES
 from raftmon.adapters.options import Options
 from raftmon.adapters.polling import ask_until
@@ -191,6 +191,8 @@ class DescribedAdapter:
             self._protocol,
             other_status=self._read_learned(OTHER_STATUS_FILE),
             outranked=tuple(self._read_learned(OUTRANKED_FILE).split()),
+            unseen_status=self._read_learned(UNSEEN_STATUS_FILE),
+            doubt_file=self._run_folder and self._run_folder / DOUBT_FILE,
         )
         return self.client_class()(protocol, node, members, timeout_s)
 

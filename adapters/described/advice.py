@@ -34,7 +34,7 @@ class Draft:
         if "failed" not in self._values:
             # The default pattern stays, or the errors that it matches would acknowledge.
             candidates = [f"{self._protocol.patterns['failed'].pattern}|{pattern}" for pattern in candidates]
-            if other_status := log.find_other_status(refusals):
+            if other_status := log.match_other_status(log.find_status_name(refusals)):
                 candidates.insert(0, other_status)
         line = self._choose(Meaning.FAILED, candidates, refusals)
         return line or "set failed to a pattern that also matches the followers' responses"

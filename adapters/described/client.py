@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import itertools
 import json
 import re
@@ -10,11 +11,12 @@ import secrets
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.clients.leader_search import PROBE_KEY, PROBE_VALUE, find_writable_node
-from raftmon.adapters.described.patterns import VAGUE_FAILURE
+from raftmon.adapters.described.patterns import VAGUE_FAILURE, format_line, remove_field
 from raftmon.adapters.described.templates import Words, fill
 from raftmon.adapters.described.transports import RequestTemplate, ServerResponse
 from raftmon.setup.topology import Host
@@ -32,7 +34,8 @@ _PROMPT_REFUSAL_S = 1.0
 class ClientProtocol:
     """The requests ``put``, ``get`` and ``cas``, and the patterns that classify their responses.
 
-    ``other_status`` and ``outranked`` are those of ``FileReport``.
+    ``other_status``, ``outranked`` and ``unseen_status`` are those of ``FileReport``. The first response that is
+    doubted for its status is quoted in the ``doubt_file``.
     """
 
     requests: Mapping[str, RequestTemplate]
@@ -42,6 +45,8 @@ class ClientProtocol:
     answers_before_commit: bool = False
     other_status: str = ""
     outranked: tuple[str, ...] = ()
+    unseen_status: str = ""
+    doubt_file: Path | None = None
 
     def matches(self, pattern: str, response: ServerResponse) -> bool:
         """Whether the pattern of this name is found in a response."""
@@ -59,13 +64,17 @@ class ClientProtocol:
         """Whether a cas found another value. ``words`` fill ``{expected}``, for a cas that returns what it found."""
         template = self.patterns["mismatch"]
         pattern = fill(template.pattern, words, re.escape)
-        if pattern != template.pattern and not self.is_acknowledgement(response):
+        if pattern != template.pattern and (not self.is_success(response) or self.has_unseen_status(response)):
             return False  # a failure returns no value either, and the cas may have happened
-        return bool(re.search(pattern, response.text, template.flags)) and not self._is_outranked("mismatch", response)
+        return self._shows("mismatch", re.compile(pattern, template.flags), response)
 
     def is_missing(self, response: ServerResponse) -> bool:
         """Whether the key has no value."""
-        return self.matches("missing", response) and not self._is_outranked("missing", response)
+        return self._shows("missing", self.patterns["missing"], response)
+
+    def has_unseen_status(self, response: ServerResponse) -> bool:
+        """Whether a response seems to be a success, and has a status that no served request of the check had."""
+        return self.is_success(response) and bool(self.unseen_status and re.search(self.unseen_status, response.text))
 
     def refuses_cas(self, response: ServerResponse, expected: str) -> bool:
         """Whether a cas found another value than the ``expected`` one, or none."""
@@ -74,8 +83,15 @@ class ClientProtocol:
         missing = self.patterns["missing"].search(response.text)
         return missing is not None and self.is_missing(response) and not VAGUE_FAILURE.search(missing[0])
 
-    def _is_outranked(self, pattern: str, response: ServerResponse) -> bool:
-        return pattern in self.outranked and response.succeeded and self.matches("failed", response)
+    def _shows(self, name: str, pattern: re.Pattern[str], response: ServerResponse) -> bool:
+        """Whether the pattern of this name matches a response, and not only because a failure has the same fields."""
+        if not pattern.search(response.text):
+            return False
+        if name not in self.outranked or not response.succeeded:
+            return True
+        if self.has_unseen_status(response):  # the file's pattern wins if it names that status
+            return not pattern.search(remove_field(self.unseen_status, response.text))
+        return not self.matches("failed", response)
 
     def is_refusal(self, response: ServerResponse) -> bool:
         """Whether the node did nothing, because it is not the leader."""
@@ -146,6 +162,8 @@ class DescribedClient:
             return f"the value {_parse_value(value)} of {other_key.decode(errors='replace')}"
 
         self._leader = None
+        if self._protocol.matches("missing", response) and self._protocol.has_unseen_status(response):
+            raise Definite(self._report_status(operation, response))
         quoted = self._quote(operation, response)
         raise Definite(f"{quoted}, which has no value and matches neither missing nor not_leader")
 
@@ -193,6 +211,16 @@ class DescribedClient:
         quoted = self._quote(operation, response)
         self.file_doubt = f"{quoted}: either the server is wrong, or the file's pattern {duty} match this"
 
+    def _report_status(self, operation: str, response: ServerResponse) -> str:
+        """Return why a response counts as failed although the file does not say so. The run keeps the first reason."""
+        inferred = format_line("failed", self._protocol.other_status)
+        reason = f"{self._quote(operation, response)}, which matches the inferred {inferred}"
+        reason += ": set failed if this is a success"
+        if self._protocol.doubt_file is not None:
+            with contextlib.suppress(OSError), self._protocol.doubt_file.open("x") as file:
+                file.write(reason)
+        return reason
+
     def _require_success(self, operation: str, response: ServerResponse) -> None:
         if self._protocol.is_acknowledgement(response):
             self._note_doubt(operation, response, "mismatch must" if operation == "cas" else "failed must")
@@ -200,8 +228,7 @@ class DescribedClient:
         self._leader = None
         quoted = self._quote(operation, response)
         if self._protocol.is_success(response):
-            inferred = f"failed = '{self._protocol.other_status}'"
-            raise Indefinite(f"{quoted}, which matches the inferred `{inferred}`: set failed if this is a success")
+            raise Indefinite(self._report_status(operation, response))
         keys = "not_leader or mismatch" if operation == "cas" else "not_leader"
         raise Indefinite(f"{quoted}, which does not match {keys}")
 

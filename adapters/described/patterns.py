@@ -16,7 +16,9 @@ _OWN_ID = re.compile(r'(?i)("(?:node|server|member|served|self)?_?(?:id|by|name)
 _COUNTER = re.compile(r'(?i)((?:leader|hint|redirect|term|index|commit|rev|time)\w*"?[:= ] ?"?[a-z-]*)\d+')
 _PORT = re.compile(r"\0:\d+")
 _VARYING = "\0"
-_PAIR = re.compile(r'(?P<name>"[\w-]+": ?)(?P<value>"[^"]*"|[\w.+-]+|\{\}|\[\])')
+_VALUE = r'"[^"]*"|[\w.+-]+|\{\}|\[\]'
+_PAIR = re.compile(rf'(?P<name>"[\w-]+": ?)(?P<value>{_VALUE})')
+_SUCCESS = re.compile(r'(?i)"(\w+_)?(ok|success(ful)?|succeeded)"')
 _STATUS_NAME = re.compile(r'(?i)(status|code|result|outcome|"ok|success)": ?$')
 _WORDS = re.compile(r"[A-Za-z][A-Za-z_ -]*[A-Za-z]|\d+")
 _SPECIAL = re.compile(r"[\\.^$*+?()\[\]{}|]")
@@ -90,18 +92,40 @@ def format_line(key: str, pattern: str) -> str:
     return f"`{key} = {literal}`"
 
 
-def find_other_status(refusals: Sequence[str], successes: Sequence[str], overwrites: Sequence[str] = ()) -> str:
-    """Return a pattern for all values of a status field except those of ``successes`` and ``overwrites``.
+def find_status_name(writes: Sequence[str], others: Sequence[str]) -> str:
+    """Return the field that states the outcome in the responses to successful ``writes``, or an empty text.
 
-    It is empty unless the refusals have another value in that field, which shows that it states the outcome.
+    Its value says so, as "OK" does. Or its name does, and one of the ``others``, which are no successes, differs in it.
     """
-    status = find_status(successes) if successes and refusals else None
-    if status is None:
-        return ""
-    further = [pair for text in overwrites for pair in _PAIR.finditer(text) if pair["name"] == status["name"]]
-    values = dict.fromkeys(_escape(pair["value"]) for pair in (status, *further))
-    pattern = f"{_escape(status['name'])}(?! |{'|'.join(values)})"
-    return pattern if _separates(pattern, refusals, successes) else ""
+    for pair in _PAIR.finditer(writes[0] if writes else ""):
+        name = pair["name"]
+        values = _list_values(name, writes)
+        # An index or a key changes from write to write.
+        if len(values) > max(1, len(writes) // 2) or not all(name in text for text in writes):
+            continue
+        differs = any(value not in values for value in _list_values(name, others))
+        if _SUCCESS.fullmatch(pair["value"]) or (differs and _STATUS_NAME.search(name)):
+            return name
+    return ""
+
+
+def _list_values(name: str, texts: Sequence[str]) -> list[str]:
+    """Return the distinct values of a field in responses."""
+    return list(dict.fromkeys(pair["value"] for text in texts for pair in _PAIR.finditer(text) if pair["name"] == name))
+
+
+def match_other_values(name: str, texts: Sequence[str]) -> str:
+    """Return a pattern for a field with any value that it does not have in these responses.
+
+    It is empty if they lack the field, or if that may hold a stored value, such as the one that a write replaced.
+    """
+    values = "|".join(map(_escape, _list_values(name, texts)))
+    return f"{_escape(name)}(?! |{values})" if values and not _OWN_DATA.search(values) else ""
+
+
+def remove_field(pattern: str, text: str) -> str:
+    """Return a response without the field that a result of ``match_other_values`` finds."""
+    return re.sub(f"{pattern}(?:{_VALUE})", "", text)
 
 
 def find_outcome_patterns(matching: Sequence[str], successes: Sequence[str], failures: Sequence[str]) -> Iterator[str]:

@@ -149,9 +149,13 @@ class ProbeLog:
         own = (probe for probe in reversed(self.probes) if probe.node == node and probe.request in requests)
         return list(itertools.takewhile(holds, own))[::-1]
 
-    def find_other_status(self, refusals: Sequence[Probe]) -> str:
-        """Return a pattern for every status but those of successes, if the refusals have another. Else it is empty."""
+    def find_status_name(self, others: Sequence[Probe]) -> str:
+        """Return the field that states the outcome of a write, or an empty text. The ``others`` were no successes."""
+        return patterns.find_status_name(list_texts(self.list_stored()), list_texts(others))
+
+    def match_other_status(self, name: str, served: Sequence[Probe] = ()) -> str:
+        """Return a pattern for every value of this field, except those of successful writes and of ``served``."""
         overwrites = self.select(Question.OVERWRITE, Meaning.ACKNOWLEDGED)
-        return patterns.find_other_status(
-            list_texts(refusals), list_texts(self.list_successes()), list_texts(overwrites)
+        return patterns.match_other_values(
+            name, list_texts([*self.list_stored(), *self.list_swaps(), *overwrites, *served])
         )

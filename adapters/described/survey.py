@@ -54,9 +54,12 @@ class Survey:
         self._numbers = itertools.count(1)
         self._log = ProbeLog()
         self._idle_rounds = 0
+        self._serving_nodes: set[str] = set()
 
     def run_round(self, nodes: Sequence[Host], *, are_ready: bool) -> FileReport:
         """See ``FileChecker``."""
+        for node in nodes:
+            self._read_while_quiet(node)
         pending_keys = [probe.key for probe in self._log.list_lost()][-_WRITES_PER_ROUND * len(nodes) :]
         readable_keys = [probe.key for probe in self._log.select(Question.GET, Meaning.VALUE)]
         if are_ready:
@@ -77,18 +80,21 @@ class Survey:
         names = [node.name for node in nodes]
         suspects = self._list_suspects(names, view, are_ready=are_ready)
         for streak in suspects:
-            least_s = _LEAST_S if streak[-1].response.succeeded and self._log.list_stored() else _LEAST_ERROR_S
+            is_error = not self._protocol.is_success(streak[-1].response)
+            least_s = _LEAST_ERROR_S if is_error or not self._log.list_stored() else _LEAST_S
             is_lasting = len(streak) >= _LEAST_REPEATS and streak[-1].time_s - streak[0].time_s >= least_s
             if is_lasting and not self._has_stalled(streak[0].time_s):
                 return FileReport(rows, mistake=self._describe_mistake(streak, rows))
 
         self._idle_rounds += are_ready and bool(self._log.list_lost())
+        other_status, unseen_status = self._infer_status()
         return FileReport(
             rows,
             warning=self._describe_missing(names),
             is_settled=not suspects and not self._awaits_leader(),
-            other_status=self._infer_other_status(),
+            other_status=other_status,
             outranked=outranked,
+            unseen_status=unseen_status,
         )
 
     def _awaits_leader(self) -> bool:
@@ -98,6 +104,17 @@ class Survey:
         if self._log.list_lost():  # these may be refusals, or writes that the server loses
             return self._idle_rounds < _MOST_IDLE_ROUNDS
         return any(probe.meaning is Meaning.NOT_LEADER for probe in self._log.probes)
+
+    def _read_while_quiet(self, node: Host) -> None:
+        """Repeat a node's failed read while the check writes nothing. A leader may refuse reads until it commits."""
+        stored = self._log.list_stored()
+        if not stored or not self._find_failed_reads(node.name):
+            return
+        with contextlib.closing(self._connect(node)) as client, contextlib.suppress(Definite, Indefinite):
+            response = client.send_directly("get", stored[0].key)
+            probe = Probe(node.name, Question.GET, stored[0].key, Meaning.UNMATCHED, response, self._clock_s())
+            if probe.classify(self._protocol) is Meaning.VALUE:
+                self._serving_nodes.add(node.name)
 
     def _probe(self, node: Host, pending_keys: Sequence[str], readable_keys: Sequence[str]) -> list[Probe]:
         """Send one round's requests to a node, until one gets no response.
@@ -148,24 +165,37 @@ class Survey:
 
     # What the clients learn from the check.
 
-    def _find_outranked(self) -> tuple[str, ...]:
-        """Return ``FileReport.outranked``: the patterns whose true responses do not match ``failed``."""
-        true_responses = {
+    def _list_true_responses(self) -> dict[str, list[Probe]]:
+        """Return the responses that rightly match ``missing`` and ``mismatch``, by the name of the pattern."""
+        return {
             "missing": [probe for probe in self._log.list_absent() if probe.meaning is Meaning.MISSING],
             "mismatch": self._log.select(Question.CAS_MISMATCH, Meaning.MISMATCH),
         }
+
+    def _find_outranked(self) -> tuple[str, ...]:
+        """Return ``FileReport.outranked``: the patterns whose true responses do not match ``failed``."""
         return tuple(
             name
-            for name, probes in true_responses.items()
+            for name, probes in self._list_true_responses().items()
             if any(self._protocol.is_success(probe.response) for probe in probes)
         )
 
-    def _infer_other_status(self) -> str:
-        """Return the pattern that ``failed`` needs if the refusals look like a success, or else an empty text."""
+    def _list_refusals(self) -> list[Probe]:
+        return [probe for kind in (Question.PUT, *_READS) for probe in self._log.select(kind, Meaning.NOT_LEADER)]
+
+    def _infer_status(self) -> tuple[str, str]:
+        """Return ``other_status`` and ``unseen_status`` of ``FileReport``. A file with ``failed`` needs neither.
+
+        A healthy cluster that forwards refuses nothing, so a missing key or a mismatch must show the field too.
+        """
         if "failed" in self._values:
-            return ""
-        refusals = [probe for kind in (Question.PUT, *_READS) for probe in self._log.select(kind, Meaning.NOT_LEADER)]
-        return self._log.find_other_status([probe for probe in refusals if self._protocol.is_success(probe.response)])
+            return "", ""
+        log = self._log
+        mismatches = log.select(Question.CAS_MISMATCH, *Meaning)
+        others = [*self._list_refusals(), *log.list_absent(), *mismatches]
+        name = log.find_status_name([probe for probe in others if self._protocol.is_success(probe.response)])
+        served = [probe for probes in self._list_true_responses().values() for probe in probes]
+        return log.match_other_status(name), log.match_other_status(name, served)
 
     # Responses that the file may misread. Each method returns the latest ones of a node.
 
@@ -192,7 +222,9 @@ class Survey:
     def _find_false_swaps(self, node: str) -> list[Probe]:
         """Return compare-and-sets that had to fail and count as successes, although a success looks different."""
         usual = self._log.list_swaps()
-        protocol = replace(self._protocol, other_status=self._infer_other_status())
+        # With a status that refusals have shown, such a cas has an unknown outcome. Otherwise the line is advised.
+        has_refusals = any(self._protocol.is_success(probe.response) for probe in self._list_refusals())
+        protocol = replace(self._protocol, other_status=self._infer_status()[0] if has_refusals else "")
 
         def is_false(probe: Probe) -> bool:
             return probe.classify(protocol) is Meaning.NO_ERROR and not probe.resembles(usual)
@@ -209,6 +241,15 @@ class Survey:
         streak = self._log.find_streak(node, [Question.GET], is_false) if usual else []
         return [probe for probe in streak if probe.has_value]
 
+    def _find_failed_reads(self, node: str) -> list[Probe]:
+        """Return reads that have failed, unless the file or a read between the rounds shows that they may."""
+        meanings = [Meaning.UNMATCHED, Meaning.FAILED]
+        if "failed" in self._values and self._log.list_values():
+            meanings.remove(Meaning.FAILED)
+        if node in self._serving_nodes:
+            return []
+        return self._log.find_streak(node, _READS, lambda probe: probe.meaning in meanings)
+
     def _find_unmatched(self, node: str, view: LogView, *, are_ready: bool) -> list[Probe]:
         """Return reads, or else writes, that no pattern explains although the cluster stores writes."""
         log = self._log
@@ -223,7 +264,7 @@ class Survey:
             may_be_starting = not (probe.response.succeeded or are_ready or node in view.members)
             return probe.meaning in (Meaning.UNMATCHED, Meaning.FAILED) and not may_be_starting
 
-        reads = log.find_streak(node, _READS, is_unmatched)
+        reads = list(filter(is_unmatched, self._find_failed_reads(node)))
         if any(probe.request is Question.GET for probe in reads):
             return reads
         if are_ready or self._protocol.only_leader_answers:

@@ -10,7 +10,7 @@ from raftmon.driver.testing.scripts.raft.ballots import Rivals
 from raftmon.setup.disks import disk
 from raftmon.testing import TestRaft, pre_votes
 from tests.mutants.trials import DIRECTED, Detection, Trial, run_trial
-from tests.mutants.variants import FAULTY, LEGAL, READS_NEED_ALL, ServerVariant, build_variant
+from tests.mutants.variants import FAULTY, FORWARDS_ERRORS, LEGAL, READS_NEED_ALL, ServerVariant, build_variant
 from tests.support.machine import has_fuse
 from tests.support.retries import attempts, record_retries_in
 
@@ -66,6 +66,14 @@ def test_a_majority_that_answers_no_read_fails(tmp_path: Path) -> None:
 
     assert trial.detection is Detection.CAUGHT, trial.output
     assert "acknowledged writes, and answered no read" in trial.output
+
+
+def test_forwarded_errors_are_no_answers_and_the_summary_quotes_one(tmp_path: Path) -> None:
+    options = ["--system", str(build_variant(FORWARDS_ERRORS, tmp_path)), "--duration", "3", "--rate", "30"]
+    trial = run_trial("run", None, [*options, "--fault", "kill-leader@1s..2s"])
+
+    assert trial.detection is Detection.PASSED, trial.output
+    assert "NO_LEADER" in trial.output.partition("not taken as answers")[2]
 
 
 @pytest.mark.skipif(not has_fuse(), reason="needs FUSE")

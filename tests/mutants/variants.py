@@ -629,6 +629,24 @@ READS_NEED_ALL = ServerVariant(
 )
 
 
+_FORWARD = """leader = self.leader
+            self.changed.release()
+            reply = leader and "hop" not in command and call(leader, "/forwarded", {**command, "hop": 1})
+            self.changed.acquire()
+            return 200, reply or {"status": "NO_LEADER", "found": False}"""
+FORWARDS_ERRORS = ServerVariant(
+    "followers forward, and every outcome has the status 200 and a word that no default pattern knows",
+    (),
+    [
+        Edit(_REFUSAL, _FORWARD),
+        Edit('504, {"error": "outcome unknown"}', '200, {"status": "TIMEOUT", "found": False}'),
+        Edit('404, {"error": "key not found"}', '200, {"status": "ABSENT", "found": False}'),
+        Edit('{"value": self.store', '{"status": "DONE", "value": self.store'),
+    ],
+    [Edit(_TIMEOUTS, "@missing = '\"found\": false'\n")],
+)
+
+
 def build_variant(variant: ServerVariant, folder: Path) -> Path:
     """Write a variant into a folder, and return its TOML file."""
     folder.mkdir(parents=True, exist_ok=True)

@@ -12,6 +12,7 @@ from raftmon.adapters.file_check import (
     KEY_PREFIX,
     OTHER_STATUS_FILE,
     OUTRANKED_FILE,
+    UNSEEN_STATUS_FILE,
     DescribedByFile,
     FileReport,
     LogView,
@@ -67,6 +68,8 @@ class FileWatch:
         """Write what the check has learned into the folder of a run, where its clients look for it."""
         if self.report.other_status:
             (folder / OTHER_STATUS_FILE).write_text(self.report.other_status)
+        if self.report.unseen_status:
+            (folder / UNSEEN_STATUS_FILE).write_text(self.report.unseen_status)
         if self.report.outranked:
             (folder / OUTRANKED_FILE).write_text(" ".join(self.report.outranked))
 

@@ -3,6 +3,7 @@
 import itertools
 import json
 import re
+import threading
 from types import SimpleNamespace
 
 import pytest
@@ -166,8 +167,8 @@ def test_other_statuses_are_failures_even_if_a_missing_key_has_its_own(tmp_path)
     assert [row.meaning for row in rows if row.node == "n1"] == ["acknowledged", "a value", "missing"]
 
 
-@pytest.mark.parametrize(("cas_status", "acknowledged"), [(1, [1]), (5, [1, 3, 5])])
-def test_without_failed_only_the_status_that_all_successes_share_acknowledges(tmp_path, cas_status, acknowledged):
+@pytest.mark.parametrize(("cas_status", "acknowledged"), [(1, [1]), (5, [1, 5])])
+def test_without_failed_only_a_status_that_successes_had_acknowledges(tmp_path, cas_status, acknowledged):
     servers = make_numeric_server()
     servers.texts["cas"] = with_status(cas_status)
     lines = ["not_leader = ': 2'", 'cas = "true {key} {expected} {value}"']
@@ -241,3 +242,48 @@ def test_a_follower_that_lags_and_names_the_missing_key_is_no_mistake_of_the_fil
     servers = Servers("200 ok", "503 not leader", absent="404 no KEY", unserved="404 no KEY")
     report = check(tmp_path, servers, rounds=1)
     assert (report.mistake, report.warning, report.is_settled) == ("", "", True)
+
+
+@pytest.mark.parametrize(
+    ("stored", "updated"),
+    [('200 {"result": INDEX}', '200 {"result": INDEX}'), ('200 {"result": null}', '200 {"result": "VALUE"}')],
+)
+def test_a_field_with_an_index_or_a_replaced_value_is_no_status(tmp_path, stored, updated):
+    servers = Servers(stored, stored, absent='200 {"result": "no such key"}', updated=updated, forwards=True)
+    assert not check(tmp_path, servers).other_status
+
+
+BUSY_READS = ['200 {"status": "BUSY"}', '200 {"error": "uncommitted"}', "503 try again"]
+
+
+def refuse_reads(refusal, refuses):
+    """Return servers that forward. A read gets ``refusal`` if ``refuses(node, key)``."""
+    servers = Servers("200 ok", "200 ok", forwards=True)
+    respond = servers.respond
+
+    def respond_or_refuse(node, operation, key, number=0):
+        if operation == "get" and refuses(node, key):
+            return ServerResponse(refusal[0] == "2", refusal)
+        return respond(node, operation, key, number)
+
+    servers.respond = respond_or_refuse
+    return servers
+
+
+@pytest.mark.parametrize("refusal", BUSY_READS)
+def test_reads_that_fail_only_during_the_writes_of_the_check_are_no_mistake(tmp_path, refusal):
+    # Only the requests of a round, whose writes are in flight, come from other threads.
+    servers = refuse_reads(refusal, lambda *_: threading.current_thread() is not threading.main_thread())
+
+    report = check(tmp_path, servers)
+
+    assert (report.mistake, report.is_settled) == ("", True)
+
+
+@pytest.mark.parametrize("refusal", BUSY_READS)
+def test_a_follower_that_fails_every_read_is_a_mistake_unless_the_file_sets_failed(tmp_path, refusal):
+    def check_with(*lines):
+        return check(tmp_path, refuse_reads(refusal, lambda node, _: node == "n2"), lines).mistake
+
+    assert "the responses of n2 to get do not say that it is not the leader" in check_with()
+    assert not check_with("failed = 'BUSY|uncommitted|again'")
