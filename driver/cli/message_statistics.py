@@ -99,7 +99,7 @@ def _print_lag(followers: list[dict[str, Any]], limit: int | None) -> None:
     print(f"\nfollower lag (committed entries not yet acknowledged){selection}")
     rows = [
         [
-            f"{follower['node']} {follower['group']}".strip(),
+            follower["node"] + (f" in group {follower['group']}" if follower["group"] else ""),
             *(f"{follower['entries'][rank]:,}" for rank in _RANKS),
             f"{follower['max_at_s']:.3f} s",
             "removed" if follower["at_end"] is None else f"{follower['at_end']:,}",
@@ -230,7 +230,7 @@ def _print_elections(elections: list[dict[str, Any]]) -> None:
         took_ms = election["took_ms"]
         result = "no winner" if took_ms is None else f"{election['winner']} leads after {took_ms:,.1f} ms"
         silent = f" for {election['silent_ms']:,.0f} ms" if election["silent_ms"] is not None else ""
-        group = f" of {election['group']}" if election["group"] else ""
+        group = f" of group {election['group']}" if election["group"] else ""
         votes = f"votes from {', '.join(election['votes'])}" if election["votes"] else "no recorded votes"
         earliest_s = election["earliest_s"]
         ran = "is a candidate" if earliest_s is None else f"became a candidate at some time since {earliest_s:.3f} s"

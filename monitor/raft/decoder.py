@@ -259,7 +259,7 @@ class Decoder:
             clues = message.extra.pop(CLUES, {})
             message.extra = message.extra or None
         channel = message.channel
-        if channel.system in self._shardable and channel.server_port and not message.group:
+        if channel.system in self._shardable and (channel.server_port or clues) and not message.group:
             self.groups.add(message, {PORT: str(channel.server_port), **clues})
 
     def _group_of(self, channel: Channel) -> str:

@@ -40,7 +40,7 @@ class LeaderOverlap(NamedTuple):
         first, second = (
             f"{node} (term {term})" if term else node for node, term in zip(self.nodes, self.terms, strict=True)
         )
-        where = f" of {self.group}" if self.group else ""
+        where = f" of group {self.group}" if self.group else ""
         how = "acted as leader" if self.witness == "wire" else "said that they led"
         start_s = (self.start_ns - zero_ns) / 1e9
         stop_s = (self.stop_ns - zero_ns) / 1e9

@@ -19,7 +19,7 @@ from raftmon.adapters.capabilities import Downgrade, Leader, Learners, Members, 
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.first_act import collect_acts, note_act
-from raftmon.driver.run.cluster.group_choice import choose_group
+from raftmon.driver.run.cluster.group_choice import GROUP_CHOICE, GroupChoice, choose_group
 from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.setup.errors import InputError
@@ -144,7 +144,7 @@ def started(fault: Fault, target: Target, random: Random) -> Effect:
     if not isinstance(effect, Effect):
         raise TypeError(f"start returned {type(effect).__name__}: return Effect(sentence, nodes), from raftmon.faults")
     if choice.found:
-        effect = replace(effect, sentence=f"{effect.sentence.removesuffix(' (leader)')} ({choice.found})")
+        effect = replace(effect, sentence=f"{effect.sentence} ({choice.found})")
     return replace(effect, began_ns=effect.began_ns or first_act_ns, mechanisms=getattr(fault, "mechanisms", ()))
 
 
@@ -301,7 +301,8 @@ class OnNodes:
 
     def _describe_effect(self, nodes: Sequence[str], verb: str, words: str = "") -> Effect:
         """Return the effect ``VERB NODES (SELECTOR)WORDS``, without a selector that only names the node."""
-        selector = "" if self._selector in nodes else f" ({self._selector})"
+        is_named_later = self._selector == "leader" and GROUP_CHOICE.get(GroupChoice()).found  # by ``started``
+        selector = "" if self._selector in nodes or is_named_later else f" ({self._selector})"
         return Effect(f"{verb}{', '.join(sort_numerically(nodes))}{selector}{words}", tuple(nodes))
 
 
