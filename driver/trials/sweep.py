@@ -28,6 +28,7 @@ import orjson
 from rich.table import Table
 
 from raftmon.driver.histories.outages import qualify
+from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.run_folder import RunFolder, check_name, json_object
 from raftmon.driver.trials.campaign import Workers
 from raftmon.driver.trials.matrix import Cell, Matrix
@@ -224,7 +225,7 @@ def locate_sweep(store: Path, prefix: str, matrix: Matrix) -> Path:
     folder = store / f"{prefix}-{matrix.digest}"
     if list_secrets() and not folder.exists():
         for path in store.glob(f"{prefix}-{'[0-9a-f]' * len(matrix.digest)}/{MATRIX}"):
-            with contextlib.suppress(TypeError, ValueError, KeyError):  # another sweep is damaged
+            with DamageGuard(str(path)):
                 if _identify(json_object(path)) == _identify(matrix.to_json()):
                     return path.parent
     return folder

@@ -121,7 +121,7 @@ def test_every_command_and_option_is_there(page: Path) -> None:
     assert wrong == []
 
 
-OF_DOCKER = {"--shm-size", "--cap-add", "--network", "--privileged", "--security-opt"}
+OF_DOCKER = {"--device", "--shm-size", "--cap-add", "--network", "--privileged", "--security-opt"}
 
 
 def test_every_option_that_a_sentence_names_is_there() -> None:
