@@ -293,6 +293,7 @@ class Decoder:
             ordered=name in self._codec_by_name[codec].ordered,
             answers_bear_own_term=self._codec_by_name[codec].answers_bear_own_term,
             opened_ns=self.now_ns,
+            age_ns=self.now_ns - flow.dialled_ns,
             stale_senders=self._codec_by_name[codec].stale_senders,
             answers_last=self._codec_by_name[codec].answers_last,
             server_port=server_port if flow.from_start else 0,
@@ -311,6 +312,9 @@ class Decoder:
             if self._ports.isdisjoint(ends):
                 return _ByteCounter(self.left_out, "foreign"), _ByteCounter(self.left_out, "foreign")
 
+        if client.from_start:
+            client = client._replace(dialled_ns=self.now_ns)
+            server = client.reverse
         client_tap = _ProtocolSniffer(self, client)
         server_tap = _ProtocolSniffer(self, server)
         client_tap.peer = server_tap

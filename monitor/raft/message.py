@@ -144,6 +144,12 @@ class Channel:
     group: str | None = None
     answers_last: bool = False
     server_port: int = 0
+    age_ns: int = 0  # how long the connection may have been open at ``opened_ns``
+
+    @property
+    def dialled_ns(self) -> int:
+        """The earliest time at which the connection may have been opened. Its first bytes can come much later."""
+        return self.opened_ns - self.age_ns
 
 
 @dataclass(slots=True)

@@ -1,6 +1,7 @@
 """One node is one party, under whatever address it is seen or told of."""
 
 from raftmon.adapters.pysyncobj.codec import CODEC
+from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.invariants import InvariantChecker
@@ -42,13 +43,8 @@ def test_a_leader_under_two_addresses_breaks_no_invariant():
 def test_a_dialer_introduces_itself_as_the_node_that_the_topology_knows():
     decoder = Decoder({"10.77.2.2": "n2", "10.78.2.2": "n2", "10.77.1.2": "n1", "10.78.1.2": "n1"})
 
-    class Side:
-        source, source_port, target, target_port, from_start = "10.77.2.2", 40000, "10.77.1.2", 4321, True
-
-    class Other:
-        source, source_port, target, target_port, from_start = "10.77.1.2", 4321, "10.77.2.2", 40000, True
-
-    dialer, listener = CODEC.taps(decoder)(Side, Other, joined=False)
+    flow = Flow("10.77.2.2", 40000, "10.77.1.2", 4321, opener=True, from_start=True)
+    dialer, listener = CODEC.taps(decoder)(flow, flow.reverse, joined=False)
     dialer.read("10.78.2.2:4321", b"", 0, 0)
     assert dialer.channel.source == listener.channel.target == "n2"
     assert dialer.channel.target == listener.channel.source == "n1"
