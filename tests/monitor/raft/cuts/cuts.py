@@ -1,0 +1,109 @@
+"""Makes incomplete captures from a whole one, and reads them as ``raftmon messages FILE`` does."""
+
+import contextlib
+import functools
+import socket
+import sqlite3
+import tempfile
+from dataclasses import dataclass
+from pathlib import Path
+from random import Random
+
+from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.raft.codecs.table import BUILT_IN, all_codecs
+from raftmon.monitor.raft.treatment import RuleEffect, parse_treatment
+from raftmon.monitor.recorder.message_sink import MessageRecord
+
+DATA = Path(__file__).with_name("data")
+OMISSIONS = ("begins late", "ends early", "has a gap", "loses packets", "on one host")
+_VIOLATIONS = "SELECT invariant, sentence FROM violations ORDER BY id"
+
+
+@dataclass(frozen=True)
+class Packet:
+    time_ns: int
+    data: bytes
+    source: str
+    target: str
+    was_dropped: bool
+
+
+@functools.cache
+def load(recording):
+    return [
+        Packet(
+            packet.time_ns,
+            packet.data,
+            socket.inet_ntoa(packet.data[12:16]),
+            socket.inet_ntoa(packet.data[16:20]),
+            parse_treatment(packet.comment or "").has(RuleEffect.DROP_PACKET),
+        )
+        for packet in read_capture(DATA / f"{recording}.pcapng.zst")
+    ]
+
+
+def cut(packets, omission, random):
+    """Return a description of the capture, and its packets."""
+    first_ns = packets[0].time_ns
+    at_ns = random.randint(first_ns, packets[-1].time_ns)
+    at = f"{(at_ns - first_ns) / 1e9:.3f} s"
+    if omission == "begins late":
+        return f"begins at {at}", [packet for packet in packets if packet.time_ns >= at_ns]
+    if omission == "ends early":
+        return f"ends at {at}", [packet for packet in packets if packet.time_ns <= at_ns]
+    if omission == "has a gap":
+        gap_ns = int(random.choice([0.01, 0.2, 2, 5]) * 1e9)
+        kept = [packet for packet in packets if not at_ns < packet.time_ns <= at_ns + gap_ns]
+        return f"lacks {gap_ns / 1e9} s from {at}", kept
+    if omission == "loses packets":
+        share = random.choice([0.001, 0.01, 0.1])
+        return f"loses {share:.1%}", [packet for packet in packets if random.random() >= share]
+
+    # A host captures all that it sends, and what reaches it.
+    host = random.choice(sorted({packet.source for packet in packets}))
+    kept = [packet for packet in packets if packet.source == host or (packet.target == host and not packet.was_dropped)]
+    return f"on {host}", kept
+
+
+def draw(packets, seed):
+    """Return a description and the packets of a capture with one omission, or in a third of the cases with two."""
+    random = Random(seed)
+    descriptions = []
+    for omission in random.sample(OMISSIONS, random.choice([1, 1, 2])):
+        description, packets = cut(packets, omission, random)
+        descriptions.append(description)
+        if not packets:
+            break
+    return " and ".join(descriptions), packets
+
+
+def lacks_a_connection(whole, packets):
+    """Whether a connection is missing entirely, although its link is captured before and after it."""
+    connections = set(map(name_connection, packets))
+    links = {(packet.source, packet.target) for packet in packets}
+    return any(
+        name_connection(packet) not in connections and (packet.source, packet.target) in links
+        for packet in whole
+        if packets[0].time_ns < packet.time_ns < packets[-1].time_ns and not packet.was_dropped
+    )
+
+
+def name_connection(packet):
+    return frozenset([(packet.source, packet.data[20:22]), (packet.target, packet.data[22:24])])
+
+
+def find_violations(packets, recording="", *, is_named=False):
+    """Return the stored violations and the summary of a plain capture, which has no comments and no log of a run.
+
+    ``is_named``: whether the user gives the nodes' names.
+    """
+    names = {f"10.{net}.{host}.2": f"n{host}" for net in (77, 78) for host in range(1, 7)} if is_named else None
+    codecs = all_codecs(["raft"]) if recording.startswith("raft") else BUILT_IN  # that codec reads only on request
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder, "messages.sqlite")
+        record = MessageRecord(path, names, live=False, codecs=codecs, clock="utc", wall_offset_ns=0)
+        for number, packet in enumerate(packets, start=1):
+            record.packet(number, packet.time_ns, packet.data, None, None)
+        summary = record.finish()
+        with contextlib.closing(sqlite3.connect(path)) as connection:
+            return [f"{rule}: {sentence}" for rule, sentence in connection.execute(_VIOLATIONS)], summary
