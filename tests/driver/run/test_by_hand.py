@@ -67,6 +67,15 @@ def test_what_a_fault_did_is_not_told_twice(tmp_path: Path) -> None:
     assert facts.began_ns == 9 * S
 
 
+def test_the_kill_with_which_a_fault_heals_is_no_further_fault(tmp_path: Path) -> None:
+    fault = {"name": "member-add", "start_ns": 10 * S, "in_force_ns": 11 * S, "stop_ns": 14 * S}
+    facts = RunFacts(began_ns=9 * S, faults=[{**fault, "nodes": ["n4"], "mechanisms": ["members", "kill"]}])
+    halts = (("paused", "n4", 11.5), ("resumed", "n4", 12), ("killed", "n1", 12), ("killed", "n4", 13))
+    events = [{"event": f"node {what}", "node": node, "time_ns": int(at * S)} for what, node, at in halts]
+    session(tmp_path, [*events], facts=facts)
+    assert [one["name"] for one in facts.faults] == ["member-add", "pause-n4", "kill-n1"]
+
+
 def test_seconds_count_from_what_was_done_before_the_first_operation(tmp_path: Path) -> None:
     _, facts = session(tmp_path, [{"event": "node killed", "node": "n1", "time_ns": 5 * S}])
     assert facts.began_ns == 5 * S
