@@ -31,6 +31,9 @@ def print_statistics(stats: dict[str, Any], *, verbose: bool = False) -> None:
     rate = f", {stats['per_second']:,.0f}/s" if stats["per_second"] else ""
     print(f"{counted(stats['messages'], 'message')} in {stats['seconds']:.3f} s{rate}")
     print(f"{stats['bytes']:,} B in messages, without packet headers, TCP's ACKs and other traffic")
+    other_bytes = stats["counters"].get("foreign_bytes", 0) - stats["counters"].get("tls_bytes", 0)
+    if other_bytes > 0 and stats["messages"]:  # without any, they may be Raft in a protocol that no codec reads
+        print(f"{other_bytes:,} B on other connections between the nodes are not Raft")
     if not stats["finished"]:
         print("the record is still being written, or its run broke off")
 

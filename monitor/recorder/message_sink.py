@@ -352,10 +352,8 @@ class MessageSink:
         codecs: Sequence[Codec] = BUILT_IN,
         clock_ns: Callable[[], int] = time.monotonic_ns,
         skipped_hosts: Collection[str] = (),
-        client_hosts: Collection[str] = (),
     ) -> None:
         self._skipped_hosts = frozenset(skipped_hosts)
-        self._client_hosts = frozenset(client_hosts)
         self.record = MessageRecord(
             path,
             names,
@@ -372,12 +370,10 @@ class MessageSink:
         self.lag_ns = Histogram()
 
     def packet(self, packet: RecordedPacket) -> None:
-        """Decode one packet, unless it is from or to one of the ``skipped_hosts``, or between two ``client_hosts``."""
+        """Decode one packet, unless it is from or to one of the ``skipped_hosts``."""
         skipped = self._skipped_hosts
         if skipped and (packet.link.source in skipped or packet.link.target in skipped):
             self.record.fates.add_reports(packet.number, packet.time_ns, parse_treatment(packet.verdict_comment))
-            return
-        if packet.link.source in self._client_hosts and packet.link.target in self._client_hosts:
             return
 
         self._directory.packet_link = packet.link

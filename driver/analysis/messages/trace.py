@@ -86,7 +86,9 @@ class WriteTrace:
         self._arrivals = arrivals
         self._in_log_of_term: dict[int, bool] = {write.term: True}
         # By (sender, receiver): whether the newest message on the link came from a leader whose log has the entry.
-        self._leader_had_entry: dict[tuple[str, str], bool] = {}
+        self._leader_had_entry: dict[tuple[str, str | None], bool] = {}
+        # Some streams name no receiver, so it is unknown in a late capture of members that share an address.
+        self._unknown_receiver = NodeProgress()
 
         if write.index:
             members = list_members(connection)[write.group] if members is None else members
@@ -123,7 +125,7 @@ class WriteTrace:
         """Take a message of a leader whose log has the entry."""
         index = self.write.index
         leader = self._find_node(message["source"])
-        follower = self._find_node(message["target"])
+        follower = self._find_node(message["target"]) if message["target"] else self._unknown_receiver
         knows_commit = follower.committed_ns is not None and follower.committed_ns <= message["time_ns"]
         if knows_commit and follower.acknowledged_ns and leader.committed_ns:
             return
@@ -145,7 +147,8 @@ class WriteTrace:
                 meanings.append(f"sends entry {index}" + (" in a snapshot" if in_snapshot else ""))
 
         # It may also announce that the entry is committed. A snapshot contains only committed entries.
-        if in_snapshot or message["commit_index"] >= index:
+        may_know_already = follower.received_ns is None and self._unknown_receiver.committed_ns is not None
+        if (in_snapshot or message["commit_index"] >= index) and not may_know_already:
             is_first = self.committed_by is None
             if is_first:
                 self.committed_by = message
@@ -176,7 +179,8 @@ class WriteTrace:
         if follower.is_author or follower.acknowledgement is not None:
             return
         # The link decides, because the responses of some systems have no term.
-        if not self._leader_had_entry.get((message["target"], message["source"])):
+        had_entry = self._leader_had_entry
+        if not had_entry.get((message["target"], message["source"]), had_entry.get((message["target"], None))):
             return
 
         if self._arrivals.find_time_ns(message) is not None:

@@ -16,6 +16,7 @@ from raftmon.driver.analysis.report.inspection import build_inspection
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.cli import main
+from raftmon.driver.cli.message_statistics import print_statistics
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.events import NodeKilled
@@ -166,6 +167,14 @@ def test_statistics_as_an_object_and_for_reading(run: Path, capsys: pytest.Captu
     text = capsys.readouterr().out
     for word in ("heartbeat interval", "round trips", "elections", "invariants", "limits of the check"):
         assert word in text
+
+
+@pytest.mark.parametrize(("tls_bytes", "is_printed"), [(0, True), (11_600, False)])
+def test_statistics_have_the_traffic_that_is_not_raft(tls_bytes, is_printed, run, capsys):
+    stats = json.loads(_call_json(run, "--stats"))
+    stats["counters"] |= {"foreign_bytes": 11_600, "tls_bytes": tls_bytes}
+    print_statistics(stats)
+    assert ("11,600 B on other connections between the nodes are not Raft" in capsys.readouterr().out) == is_printed
 
 
 def test_a_wrong_expression_is_status_64_with_its_column(run: Path, capsys: pytest.CaptureFixture[str]) -> None:

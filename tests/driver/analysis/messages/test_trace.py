@@ -115,3 +115,13 @@ def test_an_entry_of_each_system_is_sent_acknowledged_and_committed(system, caps
     assert main([*command, "--trace", f"index:{index}"]) == 0
     steps = "; ".join(step["step"] for step in json.loads(capsys.readouterr().out))
     assert steps.index("sends") < steps.index("acknowledges") < steps.index("announces")
+
+
+def test_an_append_without_a_receiver_is_acknowledged_by_the_next_responses(capsys):
+    capture = Path(__file__).parents[1] / "health" / "data" / "one-host-ports.pcap.zst"
+    assert main(["messages", str(capture), "--trace", "k5"]) == 0
+    assert [line.split() for line in capsys.readouterr().out.splitlines()[-3:]] == [
+        ["127.0.0.1:12380", "–", "1.063", "–"],
+        ["127.0.0.1:22380", "0.328", "leader", "1.158"],
+        ["127.0.0.1:32380", "–", "0.984", "–"],
+    ]
