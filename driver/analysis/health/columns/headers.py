@@ -84,6 +84,7 @@ class Headers(Series):
     content: Column  # see ``Content``
     age_s: Column  # since the wall-clock time that the payload states, or NaN
     held_s: Column  # by a rule of the monitor; infinite if it dropped the packet
+    is_spliced: Column  # a rule has removed or inserted bytes of its connection
 
 
 class HeaderReader:
@@ -121,6 +122,8 @@ class HeaderReader:
         batch += [packet._replace(data=self._make_reset(packet.data)) for packet in rejected]
         held_s = np.zeros(len(batch), np.float32)
         held_s[list(treatments)] = list(map(_measure_hold_s, treatments.values()))
+        is_spliced = np.zeros(len(batch), bool)
+        is_spliced[list(treatments)] = [any(step.splices for step in found.steps) for found in treatments.values()]
 
         heads = np.array([packet.data for packet in batch], f"S{_LAYOUT.itemsize}")
         raw = heads.view(_LAYOUT)
@@ -165,6 +168,7 @@ class HeaderReader:
             content=content,
             age_s=age_s,
             held_s=held_s,
+            is_spliced=is_spliced,
         )
         return headers[(tcp_bytes >= _TCP_HEADER_BYTES) & (headers.size >= 0) & (raw["fragment"] & 0x1FFF == 0)]
 

@@ -42,7 +42,7 @@ class Segments(Series):
     is_repeat: Column  # it has them at an earlier position
     replaces_loss: Column  # a retransmission that the receiver needed, and that soon closed the gap
     missing_bytes: Column  # the gap in the sequence numbers before it
-    acked_s: Column
+    acked_s: Column  # NaN on a spliced connection
     reset_s: Column  # when the target first reset the connection
     closed_s: Column  # the connection's first FIN or reset
     round_trip_s: Column  # from the capture point to the target and back; NaN if ambiguous
@@ -179,6 +179,10 @@ def _trace_fates(headers: Headers, flow: Column) -> dict[str, Column]:
     ack = np.append(acks, 0)[rank]
     is_acked = (rank < len(acks)) & (flow[ack] == flow ^ 1) & ~is_reset
     acked_s = np.where(is_acked, headers.time_s[ack], np.inf)
+
+    # After a splice, the receiver acknowledges other sequence numbers than the sender uses.
+    spliced_s = find_first_times(headers, flow // 2, headers.is_spliced)[flow // 2]
+    acked_s[np.maximum(headers.time_s, np.where(is_acked, acked_s, 0)) >= spliced_s] = np.nan
     is_awaited = is_acked & (acked_s >= headers.time_s)
 
     # An acknowledgement that echoes an older timestamp was caused by the original (RFC 3522).

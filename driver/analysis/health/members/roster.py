@@ -28,7 +28,7 @@ class Roster:
     """Whose the addresses of a capture are."""
 
     names: KnownNames
-    shared_hosts: Set[str]  # on which several members listen
+    shared_hosts: Set[str]  # on which several members listen, or from which they dial
     aliases: Mapping[str, str]  # a member's second address, and the one under which it is known
     strangers: Set[str]  # names that dial as members do, if it is not known on which addresses they listen
     unpaired: Set[str]  # the strangers, and the members that they may be
@@ -54,7 +54,7 @@ def identify_members(
     ports = ports or _infer_peer_ports(connections, names)
     to_peer_port = [each for each in connections if each.server.port in ports]
     calls = [each for each in to_peer_port if not each.is_port_check]
-    shared_hosts = _find_shared_hosts(calls)
+    shared_hosts = _find_shared_hosts(calls, names)
     if not all(map(_is_local, calls)):  # then a connection inside a host is a sidecar's, or a health check
         calls = [each for each in calls if each.server.host in shared_hosts or not _is_local(each)]
     calls = _select_calls_of_members(calls, names)
@@ -90,9 +90,17 @@ def _is_local(call: PeerConnection) -> bool:
     return call.client.host == call.server.host or is_loopback(call.client.host) or is_loopback(call.server.host)
 
 
-def _find_shared_hosts(calls: list[PeerConnection]) -> set[str]:
-    """Return the hosts that dial themselves, if they have two peer ports or the whole cluster is on one machine."""
+def _find_shared_hosts(calls: list[PeerConnection], names: KnownNames) -> set[str]:
+    """Return the address from which all members dial, as on loopback or behind a proxy, if there is one.
+
+    Otherwise return the hosts that dial themselves, if they have two peer ports or the whole cluster is on one machine.
+    """
     dialling_itself = {each.server.host for each in calls if each.client.host == each.server.host}
+    callers = {each.client.host for each in calls}
+    if len(callers) == 1:
+        caller_names = {names.find_by_endpoint(str(each.client)) for each in calls} - {None}
+        if is_loopback(*callers) or len(caller_names) > 1 or _is_relay(calls):
+            return callers
     if all(map(_is_local, calls)):
         return dialling_itself
     ports = Counter(server.host for server in {each.server for each in calls})

@@ -41,6 +41,7 @@ class Debt(IntEnum):
     ACK = auto()  # a follower: the acknowledgement of an entry, after it has synced that
     HEARTBEAT = auto()  # a leader: any message within its heartbeat interval
     COMMIT = auto()  # a leader: its next message after it has sent and synced an entry
+    ANSWER = auto()  # a leader: any message after a follower has forwarded a read or a write
     PROBE = auto()  # any member: the response to a probe, or a keepalive. Neither waits for the disk
 
 
@@ -62,6 +63,7 @@ def measure_debts(traffic: PeerTraffic, link: Link) -> list[Debts]:
             parts += [_measure_replies(traffic, rhythm), acks]
         elif (rhythm.leader, rhythm.follower) == link and traffic.is_etcd and rhythm.replies:
             parts += [_measure_heartbeats(traffic, rhythm), _measure_commits(traffic, rhythm)]
+            parts.append(_measure_answers(traffic, rhythm))
     if traffic.is_etcd and link in traffic.links:
         parts += [_measure_probes(traffic, link), *_measure_keepalives(traffic, link)]
     return parts
@@ -167,6 +169,23 @@ def _measure_commits(traffic: PeerTraffic, rhythm: Rhythm) -> Debts:
     is_shown = is_beat_late | is_commit_late | (ends_s - entries.time_s < BURST_S)
     is_shown &= ends_s <= np.minimum(rhythm.requests.period.end_s + BURST_S, entries.time_s + traffic.stall_s)
     return _make_debts(Debt.COMMIT, starts[is_shown], ends_s[is_shown], is_writing=True)
+
+
+def _measure_answers(traffic: PeerTraffic, rhythm: Rhythm) -> Debts:
+    """Measure from each forwarded request to the leader's next message. This shows stalls shorter than a heartbeat.
+
+    etcd's leader announces a commit only after its own sync, so it waits for no disk if all its entries are committed.
+    """
+    forwarded = traffic.select_messages("MsgProp", "MsgReadIndex", during=rhythm.requests.period)
+    forwarded = [row for row in forwarded if (row["source"], row["target"]) == (rhythm.follower, rhythm.leader)]
+    asked = traffic.to_series(forwarded)
+    trips_s = traffic.measure_trips_s((rhythm.follower, rhythm.leader), asked.time_s)
+    asked = Series(asked.time_s + EARLIEST_REPLY * trips_s, asked.packet)
+    indexes = rhythm.replication.appends.index if rhythm.replication else np.zeros(len(rhythm.entries))
+    last_entry = rhythm.entries.time_s.searchsorted(asked.time_s + BURST_S / 3)
+    is_writing = np.append(-np.inf, traffic.commits.find_times(indexes))[last_entry] > asked.time_s
+    answered_s = traffic.requests[rhythm.leader].find_next_s(asked.time_s)
+    return _make_debts(Debt.ANSWER, asked, answered_s, is_writing=is_writing)
 
 
 def _find_majority_s(traffic: PeerTraffic, rhythm: Rhythm) -> Column:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import FIRST_DECILE
+from raftmon.driver.analysis.health.columns.series import FIRST_DECILE, LOWER_QUARTILE
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.debts import Debt
 from raftmon.driver.analysis.health.symptoms.lag import classify_lag
@@ -16,6 +16,7 @@ from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.symptoms.waits import Holdup, Waits, list_waits
 from raftmon.driver.analysis.health.visibility.timing import (
+    BURST_S,
     DRAIN_S,
     NOTICEABLE_WAIT_S,
     PROMPT_S,
@@ -33,6 +34,7 @@ class _Stalls(NamedTuple):
     times: int
     within_s: float = RELAPSE_S
     share: float = 0.0
+    debts: tuple[Debt, ...] = tuple(Debt)
 
 
 class _Slowness(NamedTuple):
@@ -46,7 +48,10 @@ class _Slowness(NamedTuple):
 
 
 _WRITES = (Debt.ACK, Debt.COMMIT)
+_RESPONSES = (Debt.REPLY, Debt.ANSWER)
 _STALLS = (
+    # A CPU limit stalls a leader for less than its period of 100 ms, so that no heartbeat is missing.
+    _Stalls(0.04, times=20, within_s=STALL_S, share=0.35, debts=(Debt.COMMIT, Debt.ANSWER)),
     _Stalls(0.1, times=10, within_s=RETRY_S, share=0.15),
     _Stalls(0.15, times=6, within_s=RETRY_S, share=0.15),
     _Stalls(0.45, times=3),
@@ -58,7 +63,7 @@ _SLOW_UNDER_TLS = (_Slowness(_WRITES, NOTICEABLE_WAIT_S, share=0.7, times=8), _S
 _SLOW_IF_DECODED = (
     _Slowness(_WRITES, 0.015, share=0.9, times=4),  # etcd's FAQ asks for less than 10 ms
     _Slowness(_WRITES, 0.05, share=0.9, times=8),
-    _Slowness((Debt.REPLY,), 0.025, share=0.3, times=6, must_stand_out=True),
+    _Slowness(_RESPONSES, 0.025, share=0.3, times=6, must_stand_out=True),
     _SLOW_PROBES,
 )
 _CONTRAST = 3  # healthy members differ by a smaller factor
@@ -115,15 +120,16 @@ def _select_stalls(waits: Waits) -> Waits:
     """Return the waits that are a trouble by one of ``_STALLS``."""
     runs = [waits[:0]]
     for limit in _STALLS:
-        for run in waits[waits.delay_s >= limit.least_s].drop_repeats().split(limit.within_s):
+        is_long = (waits.delay_s >= limit.least_s) & np.isin(waits.debt, limit.debts)
+        for run in waits[is_long].drop_repeats().split(limit.within_s):
             if len(run) >= limit.times and run.delay_s.sum() >= limit.share * run.period.length_s:
                 runs.append(run)
     return Waits.merge(runs).drop_repeats()
 
 
 def _select_kind(waits: Waits, debts: tuple[Debt, ...]) -> Waits:
-    """Return the waits of some kinds. Replies count only if no write was pending."""
-    return waits[np.isin(waits.debt, debts) & ~((waits.debt == Debt.REPLY) & waits.is_writing)]
+    """Return the waits of some kinds. Replies and answers count only if no write was pending."""
+    return waits[np.isin(waits.debt, debts) & ~(np.isin(waits.debt, _RESPONSES) & waits.is_writing)]
 
 
 def _select_slowness(waits: Waits, limit: _Slowness) -> Iterator[Waits]:
@@ -152,10 +158,14 @@ def _vote(group: Waits, meanwhile: Waits) -> Sign:
     for_disk = int(np.count_nonzero(late.holdup == Holdup.DISK))
     for_process = int(np.count_nonzero(late.holdup == Holdup.PROCESS))
     if group.is_writing.all() and _select_kind(meanwhile, _WRITES).quantile(FIRST_DECILE) >= group.median_s / _CONTRAST:
-        idle = _select_kind(meanwhile, (Debt.REPLY, Debt.PROBE))  # if every write is slow, any fast message is evidence
+        idle = _select_kind(
+            meanwhile, (*_RESPONSES, Debt.PROBE)
+        )  # if every write is slow, any fast message is evidence
         for_disk += int(np.count_nonzero(idle.delay_s < group.median_s / _CONTRAST))
 
-    if for_disk >= max(_MIN_VOTES, _CONTRAST * for_process):
+    # A process with a CPU limit also writes in the middle of a wait, when its next period begins. Its probes are late.
+    has_late_probes = stalls[stalls.debt == Debt.PROBE].quantile(1 - LOWER_QUARTILE) >= 2 * BURST_S
+    if for_disk >= max(_MIN_VOTES, _CONTRAST * for_process) and not has_late_probes:
         return Sign.STALLS_AT_WRITES
     if for_process >= max(_MIN_VOTES, _CONTRAST * for_disk):
         return Sign.STALLS_WITHOUT_DISK

@@ -53,7 +53,7 @@ class Waits(Debts):
     @property
     def has_led(self) -> bool:
         """Whether the member owed any of these as the leader."""
-        return bool(np.isin(self.debt, (Debt.HEARTBEAT, Debt.COMMIT)).any())
+        return bool(np.isin(self.debt, (Debt.HEARTBEAT, Debt.COMMIT, Debt.ANSWER)).any())
 
     def drop_repeats(self) -> Waits:
         """Return one wait for each stall. A stall delays several messages, which then leave together."""

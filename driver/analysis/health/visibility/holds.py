@@ -68,4 +68,4 @@ def measure_packet_holds(sent: Segments) -> Delays:
     # A copy may arrive first, and a queue may be released early. A dropped acknowledgement is soon replaced.
     has_data = sent.is_new | sent.is_repeat
     limit_s = np.where(has_data, np.minimum(sent.acked_s, sent.closed_s) - sent.time_s, 0)
-    return Delays(sent.time_s, sent.packet, np.minimum(sent.held_s, np.maximum(limit_s, PROMPT_S)))
+    return Delays(sent.time_s, sent.packet, np.minimum(sent.held_s, np.fmax(limit_s, PROMPT_S)))

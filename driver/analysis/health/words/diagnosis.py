@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+import numpy as np
+
 from raftmon.driver.analysis.health.explanation.condition import Assessment
 from raftmon.driver.analysis.health.explanation.repeats import find_repeats
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
@@ -120,12 +122,16 @@ def _list_unseen(traffic: PeerTraffic) -> Iterator[str]:
     elif Sight.RESPONSE_TERMS not in sight:
         yield "slow disks and lag, because this system's responses state no term"
     elif not any(each.appends for each in traffic.replications):
-        yield "slow disks, narrow links and the MTU, because no entry was replicated"
+        has_entries = any(row["entries"] and not row["target"] for row in traffic.select_messages("MsgApp"))
+        why = "the appends name no receiver" if has_entries else "no entry was replicated"
+        yield f"slow disks, narrow links and the MTU, because {why}"
 
     if not traffic.links:
         yield "the network and the processes, because the packets are missing: give the capture itself"
     elif Sight.BOTH_DIRECTIONS not in sight:
         yield "loss and delay, because no packet is acknowledged: capture both directions"
+    elif any(np.isnan(sent.acked_s).any() for sent in traffic.links.values()):
+        yield "loss and delay on the connections whose bytes a rule on messages has changed"
     if Sight.PAIRED not in sight:
         callers, listeners = (
             enumerate_nodes(roster.strangers),

@@ -76,3 +76,19 @@ def test_a_gap_of_an_election_timeout_is_no_pause(path, explain_json, copy_captu
     diagnosis = explain_json(capture)
     assert diagnosis["findings"] == []
     assert "TCP went on" in "".join(diagnosis["unseen"])
+
+
+@pytest.mark.parametrize("skipped_packets", [0, 1000], ids=["from the start", "in mid-stream"])
+@pytest.mark.parametrize("address", [[127, 0, 0, 1], [172, 17, 0, 1]], ids=str)
+def test_members_that_all_dial_from_one_address_have_not_moved(address, skipped_packets, explain_json, copy_capture):
+    def move(packet):
+        header = packet.data[:20].replace(bytes([127, 0, 0, 1]), bytes(address))
+        header = header.replace(bytes([127, 0, 0]), bytes(address[:3]))
+        return [header + packet.data[20:]] * (packet.number > skipped_packets)
+
+    diagnosis = explain_json(copy_capture(DATA / "one-host-addresses.pcap.zst", move))
+    assert (diagnosis["condition"], len(diagnosis["members"])) == ("healthy", 3)
+
+
+def test_appends_without_a_receiver_are_not_denied(explain_json):
+    assert "the appends name no receiver" in "".join(explain_json(DATA / "one-host-ports.pcap.zst")["unseen"])

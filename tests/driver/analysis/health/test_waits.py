@@ -7,7 +7,7 @@ import pytest
 
 from raftmon.driver.analysis.health.columns.series import Interval, to_delays
 from raftmon.monitor.packets.capture_reader import read_capture
-from tests.driver.analysis.health.test_incidents import incident, to_numbers
+from tests.driver.analysis.health.test_incidents import DATA, incident, to_numbers
 
 
 @pytest.fixture
@@ -56,3 +56,21 @@ def test_overlapping_delays_cover_a_period_only_once():
     delays = to_delays([Interval(1, 3), Interval(2, 2.5), Interval(2, 4), Interval(8, np.inf)])
     periods = to_delays([Interval(0, 1), Interval(0, 5), Interval(3.5, 9), Interval(20, 22)])
     assert delays.measure_covers_s(periods).tolist() == [0, 3, 1.5, 2]
+
+
+@pytest.mark.parametrize(
+    ("name", "causes"),
+    [
+        ("leader-short-stalls", ["slow-process"]),  # 2% of a CPU: no heartbeat is missing
+        ("leader-long-stalls", ["slow-leader-disk", "slow-process"]),  # 1%, and no follower has a client
+    ],
+)
+def test_a_leader_with_a_cpu_limit_is_found_and_its_disk_is_not_blamed_alone(name, causes, explain_json):
+    (finding,) = explain_json(DATA / f"{name}.pcap.zst")["findings"]
+    assert (finding["member"], [finding["cause"], *finding["alternatives"]]) == ("10.77.1.2", causes)
+
+
+def test_acknowledgements_that_trail_by_dropped_messages_are_no_slow_link(explain_json):
+    diagnosis = explain_json(DATA / "spliced.pcapng.zst")
+    assert [finding["cause"] for finding in diagnosis["findings"]] == ["injected"]
+    assert any(text.startswith("loss and delay") for text in diagnosis["unseen"])
