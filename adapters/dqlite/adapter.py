@@ -85,7 +85,8 @@ class DqliteAdapter:
             client.make_tables()
             client.read("raftmon-ready")
 
-        return serves(lambda seconds: DqliteClient((node.address, PEER_PORT), seconds), ask, timeout_s)
+        each_s = topology.allow_for_latency(3.0)
+        return serves(lambda seconds: DqliteClient((node.address, PEER_PORT), seconds), ask, timeout_s, each_s)
 
     def joinable(self, node: Host, timeout_s: float) -> bool:
         """See ``Joinable``. The API follows the tables: two nodes that create them at once lock the database."""
