@@ -50,6 +50,8 @@ ON_ETCD = {
 
 _SCRIPT_ON = "tests/driver/search/api/test_script.py::test_a_script_on_real_servers_tells_right_data_from_wrong"
 LONG = (
+    # CI tries a run whose latency is below its clients' timeout.
+    "tests/driver/run/test_latency.py::test_a_timeout_below_the_round_trip_stays_and_is_named",
     # CI looks for secrets in a run with all its exports, in a sweep and in a test.
     "tests/driver/cli/test_secrets.py::test_no_secret_is_printed_or_shared[long-",
     # CI tries the directed tests on the toy's mutants, on the examples and on etcd.

@@ -158,9 +158,8 @@ def _vote(group: Waits, meanwhile: Waits) -> Sign:
     for_disk = int(np.count_nonzero(late.holdup == Holdup.DISK))
     for_process = int(np.count_nonzero(late.holdup == Holdup.PROCESS))
     if group.is_writing.all() and _select_kind(meanwhile, _WRITES).quantile(FIRST_DECILE) >= group.median_s / _CONTRAST:
-        idle = _select_kind(
-            meanwhile, (*_RESPONSES, Debt.PROBE)
-        )  # if every write is slow, any fast message is evidence
+        # If every write is slow, any fast message is evidence.
+        idle = _select_kind(meanwhile, (*_RESPONSES, Debt.PROBE))
         for_disk += int(np.count_nonzero(idle.delay_s < group.median_s / _CONTRAST))
 
     # A process with a CPU limit also writes in the middle of a wait, when its next period begins. Its probes are late.
