@@ -135,6 +135,8 @@ class Investigation:
         if outage.node is None and not is_frozen and (culprits := _find_lost_quorum(active, voters)):
             return _make_part(PhaseKind.NO_QUORUM, begin, end, _describe_lost_quorum(culprits), culprits)
 
+        # A follower's lag ends with its next response, and one that was elected meanwhile sends none.
+        active = [other for other in active if other.kind is not PhaseKind.CATCH_UP or leader not in other.ends]
         earlier: list[Obstacle] = []
         for alike in _group_by_precedence(active):
             kind = alike[0].kind

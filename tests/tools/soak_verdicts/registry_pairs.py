@@ -153,12 +153,20 @@ def judge_pair(pair: Pair, incidents: Mapping[str, Sequence[Row]]) -> Iterator[M
             yield Mistake("a harmful fault is left out", f"{pair.first}: {[row['text'] for row in both]}")
 
         # Election timeouts are random, and a split vote doubles them.
-        alone_ms = max((row["ms"] for row in (*first, *second)), default=0)
+        alone_ms = max(_measure_downtime_ms(first), _measure_downtime_ms(second))
         least_ms = max(2 * alone_ms, alone_ms + 3000 * pair.plans["both"].election_s)
         for row in (row for row in both if row["ms"] > least_ms):
             told = " ".join([*row["causes"], *(phase["text"] for phase in row["phases"])])  # or said to be in force
             if pair.first not in told or pair.second not in told:
                 yield Mistake("one of two causes is left out", f"alone {alone_ms:.0f} ms: {row['text']}")
+
+
+def _measure_downtime_ms(incidents: Sequence[Row]) -> float:
+    """Return the longest total of a node or the cluster. One lucky answer splits an outage, and hardly shortens it."""
+    totals_ms: dict[str | None, float] = defaultdict(float)
+    for row in incidents:
+        totals_ms[row["node"]] += row["ms"]
+    return max(totals_ms.values(), default=0)
 
 
 def _judge_decoy(decoy: str, both: Sequence[Row], without: Sequence[Row]) -> Iterator[Mistake]:

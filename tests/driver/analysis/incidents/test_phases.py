@@ -402,3 +402,9 @@ def test_an_operation_acts_from_its_call_to_its_response_on_its_nodes(explain, n
     start_ns, stop_ns = call_ms[0] * MS, call_ms[1] * MS
     call = OperationCalled(fault="defragment", nodes=[node], time_ns=stop_ns, took_ns=stop_ns - start_ns)
     assert explain("n3", 3.0, [], *list_faults({"faults": [row]}, RunLog([call]), {})).causes == causes
+
+
+def test_a_leader_does_not_catch_up(explain):
+    refusals = [message("MsgAppResp", "n2", "n1", 2, reject=True, at_ms=at_ms) for at_ms in (1005, 5000)]
+    incident = explain(None, 2.9, [*refusals, *elect_n2()], KILL)
+    assert [phase.kind for phase in incident.phases[-2:]] == ["election", "unexplained"]
