@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import copy
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -29,7 +29,7 @@ MAY_BE_GROUP = re.compile(r"(?i)group|shard|partition|region|tablet|cluster|\b(r
 
 _OMITTED = "0"  # many encoders leave out a field that is zero
 _NO_CLUE = ""  # no message has it, so its evidence is the past of any clue that appears later
-_LEAST_TURNS = 6  # a deposed leader may send a few more messages
+_LEAST_TURNS = 5  # a deposed leader may send a few more messages
 _MAX_EARLY_MESSAGES = 20_000
 _MAX_EARLY_BYTES = 32 << 20
 _MAX_CLUES = 64
@@ -59,11 +59,10 @@ class _Traffic:
     reign: tuple[str, int] = ("", 0)  # the sender and the term of the latest message of a leader
     first_term: int = 0  # that had a leader
     log_end: int = 0  # the highest index in the messages of this reign
-    turns: int = 0  # how often a node got a leader's message with this value after one with another
+    turns: Counter[str] = field(default_factory=Counter)  # by node: leaders' messages after one with another value
     asked: dict[tuple[str, str], int] = field(default_factory=dict)  # the latest term, by candidate and voter
     entries: dict[tuple[int, int], int] = field(default_factory=dict)  # the hashes of the first, by index and term
-    targets: set[str] = field(default_factory=set)
-    followers: set[str] = field(default_factory=set)  # the targets that have responded with this value
+    followers: set[str] = field(default_factory=set)  # the receivers that have responded with this value
 
     def is_independent_of(self, other: _Traffic) -> bool:
         """Whether the two have different leaders, separate elections of the same leader, or different entries."""
@@ -95,7 +94,7 @@ class _Evidence:
             own.asked[source, target] = message.term
         elif message.kind in LEADER_KINDS:
             self._add_leader_message(own, message, source, target)
-        elif not is_request and source in own.targets:
+        elif not is_request and source in own.turns:
             own.followers.add(source)
 
     def _continues_another(self, own: _Traffic, message: RaftMessage, source: str, target: str) -> bool:
@@ -116,16 +115,15 @@ class _Evidence:
             own.first_term = own.first_term or message.term
             own.log_end = 0
         own.log_end = max(own.log_end, message.index + len(message.entries), message.snapshot_index)
-        own.targets.add(target)
         for entry in message.entries[: _MAX_ENTRIES - len(own.entries)]:
             own.entries[entry.index, entry.term] = hash(entry.data)
 
         other = self._latest.get(target, own)
         self._latest[target] = own
-        own.turns += other is not own
+        own.turns[target] += other is not own
         # A value that only heartbeats have is no group.
         are_groups = (own.asked or own.entries) and (other.asked or other.entries)
-        if other is not own and own.turns >= _LEAST_TURNS and are_groups:
+        if other is not own and own.turns[target] >= _LEAST_TURNS and are_groups:
             self.rivals = (own, other)
             self.is_proven = self.is_proven or own.is_independent_of(other)
 
@@ -136,11 +134,11 @@ class _Evidence:
 
     def find_port_formula(self) -> str:
         """Return the formula that makes the fewest groups of the ports, and keeps those of each node apart."""
-        led = [(port, traffic) for port, traffic in self.traffic.items() if traffic.targets]
+        led = [(port, traffic) for port, traffic in self.traffic.items() if traffic.turns]
 
         def rate(formula: str) -> tuple[int, int]:
             named = [(_read_clue(formula, {PORT: port}), traffic) for port, traffic in led]
-            listeners = {(group, node) for group, traffic in named for node in traffic.targets}
+            listeners = {(group, node) for group, traffic in named for node in traffic.turns}
             return -len(listeners), len({(group, traffic.reign) for group, traffic in named})
 
         return min((PORT, *(f"{PORT} {formula}" for formula in _PORT_FORMULAS)), key=rate)
@@ -159,7 +157,7 @@ class GroupFinder:
         self._chosen: list[str] = [] if setting in (INFER, ONE_GROUP) else setting.split(" and ")
         self._inferences = inferences
         self._evidence: dict[tuple[str, str], _Evidence] = {}  # by a group, and a clue that may divide it further
-        self._clue_names: dict[str, None] = {}
+        self._clue_names: dict[str, None] = {}  # in the order of their preference
         self._early: list[tuple[RaftMessage, Clues]] = []
         self._early_bytes = 0
         self._own_values: set[str] = set()
@@ -193,7 +191,7 @@ class GroupFinder:
 
         if self.may_rename and not self._chosen and message.kind in ("MsgVote", *LEADER_KINDS):
             self._own_values.add(group)
-            if len(self._own_values) > 1:
+            if len(self._own_values) > 1:  # one of them may be an omitted zero, which needs a name
                 self._choose(OWN_FIELD)
                 return
 

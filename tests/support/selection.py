@@ -66,6 +66,9 @@ LONG = (
     f"{_SCRIPT_ON}[galera",
     f"{_SCRIPT_ON}[rabbitmq",
     f"{_SCRIPT_ON}[zookeeper",
+    # CI tries the sharded server with its other layouts.
+    "tests/examples/test_shards.py::test_a_bug_in_one_group_is_named_with_that_group[field",
+    "tests/examples/test_shards.py::test_a_bug_in_one_group_is_named_with_that_group[path",
     # CI installs and runs raftmon without root in `make test-as-user`.
     "tests/setup/test_unprivileged.py",
 )

@@ -185,6 +185,18 @@ def test_one_group_stays_one_group(tmp_path, layout, has_bug, is_one_way):
     assert "group" not in result.sentence + result.details["inferred"]
 
 
+def test_counters_name_no_groups_in_a_large_cluster_that_has_had_no_election(tmp_path, monkeypatch):
+    monkeypatch.setitem(globals(), "NODES", range(1, 8))
+    network = Network(tmp_path, lambda *_: {"fields": {"applied": len(group.terms)}})
+    group = Group(network, 0)
+    group.term = group.leader = 1  # it has founded the cluster alone
+    for turn in range(8):
+        group.append(f"write {turn}")
+    result, leaders = network.judge()
+    assert list(leaders) == [""]
+    assert "group" not in result.sentence
+
+
 def follow_advice(result):
     return tomllib.loads(re.search(r"`(.+?)`", result.sentence)[1])
 

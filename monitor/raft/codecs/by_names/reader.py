@@ -64,10 +64,11 @@ class _Message:
         return names.last_part(self.label or (self.wrapper or self.envelope.label if stated is None else str(stated)))
 
 
-def _list_clues(content: Mapping[str, Any], common: RoleFields) -> dict[str, str]:
+def _list_clues(content: Mapping[str, Any], common: RoleFields, vocabulary: Vocabulary) -> dict[str, str]:
     """Return the fields that may name the Raft group of a message, first those whose names suggest it."""
     suggestive = [name for name in content if MAY_BE_GROUP.search(name)]
-    scalars = [name for name in (*suggestive, *common.unknown) if type(content[name]) in (int, str) and content[name]]
+    others = [name for name in common.unknown if vocabulary.role_of(names.APPEND, name) is None]
+    scalars = [name for name in (*suggestive, *others) if type(content[name]) in (int, str) and content[name]]
     clues = {f"field {name}": str(content[name])[:_MAX_GROUP_NAME] for name in scalars}
     if group := common.values.get("group"):
         clues[OWN_FIELD] = str(group)
@@ -163,7 +164,7 @@ class NamedReader:
         if stated in labels[1:] and not (envelope.label and not envelope.answers):
             labels.insert(0, str(stated))  # it counts before the names of nested objects
         wrapper = next((key for key in body if len(body) == 1 and key in labels and not names.is_envelope(key)), "")
-        clues = envelope.clues | _list_clues(content, common)
+        clues = envelope.clues | _list_clues(content, common, self._vocabulary)
         label = self._vocabulary.choose_label(labels, stated)
         return _Message(envelope, content, common, labels, label, wrapper, clues)
 
