@@ -35,6 +35,7 @@ def test_a_whole_capture_of_a_valid_run_is_complete_and_has_no_violation(recordi
 
 
 @pytest.mark.parametrize("recording", VALID)
+@pytest.mark.timeout(120 + 10 * CUTS)
 @settings(max_examples=CUTS, phases=[Phase.explicit, Phase.generate], database=None)  # a smaller seed is no simpler
 @given(seed=st.integers(0, 2**32), is_named=st.booleans())
 @example(seed=2, is_named=False)  # begins late, and has two pre-candidates of hashicorp/raft in one term
