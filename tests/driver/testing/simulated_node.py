@@ -71,6 +71,7 @@ class Node:
         self.commit = 0
         self.store = {}
         self.votes = []
+        self.candidacies = 0
         self.match = defaultdict(int)
         self.longest_log = []  # before entries were replaced
         self.role = "follower"
@@ -164,6 +165,9 @@ class Node:
             self.reset_timer(0.2 if self.has("hasty_candidate") else None)
         if not self.has("remembers_votes"):
             self.votes = []
+        if self.log[-1].request in self.writes and self.has("drops_own_entries_late"):
+            self.candidacies += 1
+            del self.log[self.commit + 1 if self.candidacies > 1 else len(self.log) :]
         log_term = self.term if self.has("request_has_current_term") else self.log[-1].term
         for peer in self.peers:
             term = self.term + (kind == "MsgPreVote")
@@ -180,6 +184,9 @@ class Node:
             self.vote = None
         if self.role == "leader":
             self.reset_timer(1e6 if self.has("no_timer_after_leading") else None)
+        if self.has("answers_reads_at_step_down"):
+            for read in self.reads:
+                read.request.end(self.store.get(read.request.key))
         self.role = "follower"
         self.leader = None
         self.reads = []

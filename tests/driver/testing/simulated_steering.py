@@ -295,6 +295,7 @@ class _Adapter(LocalRead, Members, Learners, MoveLeader):
         self.raft_traits = RaftTraits(
             election_timeout_s=TIMEOUT_S,
             append_entries=2 if world.has("short_appends") else None,
+            concurrent_writes=not world.has("one_write_at_a_time"),
             snapshot_writes=2 * KEPT_ENTRIES,
             defers_compaction=world.has("defers_compaction"),
             **dict.fromkeys(("answers_old_leader", "changes_voters", "promotes_caught_up", "timeout_now"), True),
@@ -377,7 +378,7 @@ def steer(world):
     """Yield the fixture ``raft`` on the messages of a world, whose clock replaces the real one."""
     usual = load_named_codec()
     variant = replace(usual.variant, reads_asked=world.has("like_etcd"))
-    codec = replace(usual, variant=variant, refuses={}, in_order=False, instead_of=None)
+    codec = replace(usual, variant=variant, refuses={}, in_order=world.has("in_order"), instead_of=None)
 
     def make_thread(target, args, daemon):
         return SimpleNamespace(start=lambda: world.start_thread(target, args))

@@ -108,3 +108,36 @@ def test_a_correct_raft_on_a_busy_machine_is_not_accused(name, design):
     word, text = run(name, DESIGNS[design], stalls_per_s=0.5)
 
     assert word in ("kept", "not set up", "not applicable"), text
+
+
+NEED_ORPHANS = """
+    follower_commits_only_matching truncation_is_durable previous_term_checked conflict_truncated
+    leader_finds_matching_entry worse_log_in_later_term_keeps_timer no_vote_for_shorter_log no_vote_for_longer_older_log
+"""
+
+
+@pytest.mark.parametrize("name", NEED_ORPHANS.split())
+def test_a_node_that_dropped_its_uncommitted_entries_was_not_tested(name):
+    word, text = run(name, ["drops_own_entries_late"])
+
+    assert (word, "did not keep its uncommitted entry" in text) == ("not set up", True), text
+
+
+EXCLUDED_BY = {
+    "in_order": """
+        vote_in_known_term_is_durable old_heartbeat_confirms_no_read old_leader_relays_read late_append_cuts_nothing
+        late_heartbeat_cuts_nothing old_snapshot_ignored snapshot_keeps_later_entries old_candidate_refused
+        old_vote_not_counted vote_outlasts_leader own_vote_outlasts_candidacy
+    """,
+    "one_write_at_a_time": """
+        ack_covers_only_its_entries old_ack_not_counted self_overwritten_write_not_acknowledged previous_term_checked
+        late_append_cuts_nothing snapshot_keeps_later_entries no_vote_for_longer_older_log
+    """,
+}
+
+
+@pytest.mark.parametrize("switch", EXCLUDED_BY)
+def test_a_test_does_not_apply_if_the_system_excludes_its_situation(switch):
+    words = {name: run(name, [*DESIGNS["etcd"], switch])[0] for name in EXCLUDED_BY[switch].split()}
+
+    assert set(words.values()) == {"not applicable"}, words
