@@ -15,6 +15,8 @@ from raftmon.driver.quantities import duration_s, enumerated
 from raftmon.driver.run.plan import RunPlan
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.driver.workloads.registry import WORKLOADS, workload_kind
+from raftmon.monitor.rules.language import ruleset_from_items
+from raftmon.monitor.rules.rule import named_roles
 from raftmon.setup.process.sandbox import inside
 
 _OF_PROGRAMS = ("--client", "--instances", "--client-timeout", "--client-user")
@@ -83,6 +85,11 @@ def _describe_conflicts(plan: RunPlan) -> Iterator[str]:
         _, longest_election_s = traits_of(plan.cluster_plan().adapter).election_timeout_s
         if longest_election_s <= 2 * round_trip_s:  # for the pre-vote and the vote
             yield f"{latency}, which may be too long for the servers' election timeout: raise it if no leader lasts"
+
+    if not plan.config.record:
+        names = [host.name for host in plan.topology.hosts()]
+        if any(named_roles(rule, names) for rule in ruleset_from_items(plan.config.rules, names)):
+            yield "a rule on the leader or a follower has no effect with --no-record: name the nodes"
 
     for fault in plan.faults:
         if fault.name in ("intermittent-partial", "intermittent-full"):

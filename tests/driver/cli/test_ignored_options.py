@@ -36,6 +36,8 @@ from tests.support.command_line import raftmon
         ("--topology wan:tokyo", {"topology": "wan:tokyo", "nodes": 1, "link_latency_ms": 5}, ["--topology"]),
         ("--no-monitor --no-record", {"monitored": False, "record": False, "faults": "none"}, ["--no-record"]),
         ("--keys 3 --workload-option keys=4", {"keys": 3, "workload_options": ("keys=4",)}, ["--keys"]),
+        ("--no-record", {"record": False, "rules": ("leader->* drop",)}, ["a"]),
+        ("--no-record", {"record": False, "rules": ("n1->* drop",)}, []),
         ("--json -v", {}, ["--verbose"]),
         ("--replay latest --nodes 5 -v", {}, ["--nodes"]),
     ],
