@@ -31,8 +31,8 @@ def test_faults_rules_and_traces_follow_the_named_group(tmp_path):
 
     for group in ("1", "3"):
         trace = ("--trace", "index:1", "--where", f"group = {group}", "--format", "json")
-        lines = raftmon("messages", *trace, cwd=tmp_path).stdout.splitlines()
-        assert {json.loads(line)["group"] for line in lines} == {group}
+        messages = json.loads(raftmon("messages", *trace, cwd=tmp_path).stdout)
+        assert {message["group"] for message in messages} == {group}
 
 
 @pytest.mark.parametrize("layout", SECOND_GROUP)
