@@ -23,6 +23,7 @@ parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("number", type=int, help="this node's position among the hosts, from 1")
 parser.add_argument("hosts", type=lambda text: text.split(","))
 parser.add_argument("--groups", type=int, default=3)
+parser.add_argument("--key-group", type=int, help="the group that has all keys")
 parser.add_argument("--layout", choices=PORTS, default="field", help="where a message names its group")
 parser.add_argument("--bug", choices=["stale-read", "early-ack", "vote-any-log", "commit-alone"])
 parser.add_argument("--bug-group", type=int, default=2, help="the only group that has the bug")
@@ -72,7 +73,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def find_group(self, request):
         if "key" in request:
-            return zlib.crc32(request["key"].encode()) % options.groups + 1
+            return options.key_group or zlib.crc32(request["key"].encode()) % options.groups + 1
         if options.layout == "path":
             return int(self.path.split("/")[2])
         return request.get("cluster_id", self.server.group)
