@@ -43,9 +43,8 @@ def choose_causes(traffic: PeerTraffic, symptom: Symptom) -> SymptomCauses:
     if causes[0] is Cause.DEAD and _has_kept_running(traffic, symptom):
         causes = (Cause.UNREACHABLE, Cause.REFUSED)  # it closes all its connections when they time out
 
-    if causes[0].traits.is_slowness and select_injections(
-        traffic.run.injections, symptom.ends, *traffic.to_ns(symptom.period), (Mechanism.PAUSE,)
-    ):
+    limits = [fault for fault in traffic.run.injections if Mechanism.PAUSE in fault.mechanisms]
+    if causes[0].traits.is_slowness and select_injections(limits, symptom.ends, *traffic.to_ns(symptom.period)):
         causes = tuple(dict.fromkeys((Cause.SLOW_PROCESS, *causes)))  # a CPU limit delays the writes too
 
     reading = SymptomCauses(symptom, causes)
