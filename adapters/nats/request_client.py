@@ -196,7 +196,7 @@ class NatsConnection:
             elif message.body:
                 parts.append(message.body)
                 self.confirm(message)
-            elif message.head:  # a status. A complete backup ends without one.
+            elif message.head.split()[1:2] not in ([], ["204"]):  # a complete backup ends without a status, or with 204
                 raise NotDone(f"no backup: {message.head.strip().removeprefix('NATS/1.0 ')}")
             else:
                 is_complete = True

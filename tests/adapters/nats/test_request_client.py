@@ -36,6 +36,24 @@ def test_a_backup_that_is_not_restored_has_an_unknown_outcome() -> None:
     assert client(answers, {}).ask("restore", {}) == "done"
 
 
+@pytest.mark.parametrize("status", ["", "204", "408 No Flow Response"])
+def test_a_backup_is_complete_unless_it_ends_with_an_error(status: str) -> None:
+    end = NatsMessage(0, None, status and f"NATS/1.0 {status}\r\n\r\n", b"")
+    messages = iter([NatsMessage(1, None, "", b"{}"), NatsMessage(0, None, "", b"part"), end])
+    wire: Any = SimpleNamespace(
+        _inbox="inbox",
+        socket=SimpleNamespace(sendall=len),
+        send=lambda *_: 1,
+        next=lambda _until: next(messages),
+        confirm=len,
+    )
+    if status.startswith("408"):
+        with pytest.raises(NotDone, match=status):
+            NatsConnection.snapshot(wire, "s")
+    else:
+        assert NatsConnection.snapshot(wire, "s") == ({}, [b"part"])
+
+
 def test_a_restore_waits_for_a_server_that_is_not_back_yet(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(request_client.time, "sleep", lambda _s: None)
     offline = {"error": {"err_code": 10005, "description": "no suitable peers for placement, peer offline"}}
