@@ -48,6 +48,7 @@ class Precondition(enum.Enum):
     REVOCATION_BY_PAUSED_LEADER = "a lease that a former leader revoked after its pause"
     TWO_LEADERS = "two nodes that led at once"
     SCALE_UP = "a log that began with a snapshot, because a single replica got peers"
+    EMPTY_NODE = "a node that began on other data, such as a new member, between the messages"
     NO_RESTART = "messages that contradict each other without a restart of their sender between"
 
 
@@ -251,6 +252,7 @@ def symptoms_of(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> Symptom
         Precondition.REVOCATION_BY_PAUSED_LEADER: evidence.revocation and evidence.revocation.resumed_ns,
         Precondition.TWO_LEADERS: evidence.together,
         Precondition.SCALE_UP: evidence.scaled_up_ns <= evidence.complete_ns < NEVER,
+        Precondition.EMPTY_NODE: any(first_ns < at_ns < evidence.complete_ns for at_ns, _ in evidence.changed_data),
         Precondition.NO_RESTART: evidence.offender not in restarted_between,
     }
     return Symptoms(

@@ -188,6 +188,12 @@ def test_a_reused_group_needs_a_stream_that_was_scaled_up(version, scaled_up_ns,
     assert ("nats-reused-group" in found) is is_known
 
 
+@pytest.mark.parametrize(("joined_ns", "name"), [(15, "dqlite-689"), (5, "dqlite-386"), (25, "dqlite-386")])
+def test_a_sole_voter_of_dqlite_shows_its_old_term_when_a_member_joins(joined_ns, name):
+    evidence = violation("election_safety", changed_data=((joined_ns, "n3"),))
+    assert looks_like(evidence, config("dqlite@1.11.5", "dqlite")).startswith(f"looks like {name}")
+
+
 @pytest.mark.parametrize(("seen", "overlaps", "is_known"), [(2, 1, True), (2, 0, False), (7, 1, False)])
 def test_a_refused_value_that_is_read_is_known_only_with_two_leaders(seen, overlaps, is_known):
     calls = [("write", 1, Outcome.OK), ("cas", [1, 2], Outcome.FAIL), ("read", seen, Outcome.OK)]
