@@ -99,17 +99,22 @@ def scale_consul(admin: Admin) -> str:
     cluster = admin.cluster
     survivor = admin.random.choice(cluster.nodes)
 
-    def await_peers() -> None:
+    def list_votes() -> list[bool]:
+        configuration = json.loads(_ask_consul(admin, survivor, "operator/raft/configuration"))
+        return [server["Voter"] for server in configuration["Servers"]]
+
+    def await_voters() -> None:
+        """Wait until the running servers are the voters. One that joins gets its vote only after some seconds."""
         count = len(cluster.inner.alive())
-        wait_for(lambda: len(json.loads(_ask_consul(admin, survivor, "status/peers"))) == count, f"{count} peers")
+        wait_for(lambda: list_votes() == [True] * count, f"{count} voters")
         admin.write(survivor)
 
     for node in cluster.others(survivor):
         cluster.stop(node, grace_s=PATIENCE_S)
-        await_peers()
+        await_voters()
     cluster.start(*cluster.others(survivor))
-    await_peers()
-    return f"{survivor} acknowledged a write as the only peer, and the others joined again"
+    await_voters()
+    return f"{survivor} acknowledged a write as the only voter, and the others joined again"
 
 
 def _ask_consul(admin: Admin, node: str, path: str, body: bytes | None = None) -> bytes:

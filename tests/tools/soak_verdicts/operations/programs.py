@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -35,7 +37,9 @@ def list_answers(trace: Sequence[str]) -> list[tuple[str, str]]:
 def play_generated_program(admin: Admin) -> str:
     """Play the first seconds of a program as ``raftmon search`` draws it, with its faults."""
     program = ProgramGenerator(declared_api(admin.system), admin.random).program({})
-    answers = _play(admin, program, "generated", _STEPS_S)
+    # A fault before the first requests could leave no time for an answer.
+    steps = itertools.dropwhile(lambda step: isinstance(step, FaultStep), program.steps)
+    answers = _play(admin, replace(program, steps=tuple(steps)), "generated", _STEPS_S)
     require(answers, "no request of the program was answered")
     return f"{len(answers)} steps were answered: {', '.join(sorted({request for request, _ in answers}))}"
 
