@@ -171,3 +171,10 @@ def test_the_program_of_a_running_node_is_its_library_and_its_first_words(simula
 
     assert cluster.program("n1") == "PYTHONPATH=library sleep 600 1"
     assert cluster.program("n2") is None
+
+
+def test_the_program_of_a_java_server_has_its_class_path(simulation):
+    simulation.system.programs["n1"] = ["sh", "-c", "sleep 600; :", "-cp", "release-2/libs"]
+    cluster = simulation.start()
+
+    until(lambda: "release-2/libs" in cluster.program("n1"), 30, KERNEL_POLL_S)
