@@ -71,10 +71,6 @@ class Scale:
     ordered_only: bool = False
     counts_steps: bool = False
 
-    def time(self, time_ns: int) -> str:
-        """Return ``12.345 ms``, or ``event 7``."""
-        return f"event {time_ns + 1}" if self.ordered_only else f"{(time_ns - self.origin_ns) / 1e6:.3f} ms"
-
     def span(self, operation: Operation) -> str:
         """Return ``12.345 to 13.001 ms``. Steps are shown as ``7 to 9``."""
         end = operation.return_ns

@@ -232,7 +232,7 @@ def _check_config(config: ScriptConfig) -> ClusterPlan:
         "rule_option": list(config.rule_options),
         "seed": config.seed,
     }
-    return plan_cluster(options | dict(map(system_option, config.system_options)), config.scripts[0])
+    return plan_cluster(options | dict(map(system_option, config.system_options)))
 
 
 def _choose_jobs() -> str:

@@ -88,7 +88,7 @@ def choose_adapter(options: Mapping[str, Any]) -> tuple[Adapter, dict[str, Any]]
     return adapter, adapter_options
 
 
-def plan_cluster(options: Mapping[str, Any], test: str) -> ClusterPlan:
+def plan_cluster(options: Mapping[str, Any]) -> ClusterPlan:
     """Check the plugin's options, and return the plan. Any other name is passed to the adapter. Raises InputError."""
     start_s = duration_s(str(options.get("start_timeout", START_S)), "--start-timeout")
     check_start_timeout(start_s)
@@ -176,7 +176,7 @@ def prepare_cluster(
 
     Raises InputError. Ends the test as not applicable if the option ``unless`` or the machine rules it out.
     """
-    plan = plan_cluster(options, test)
+    plan = plan_cluster(options)
     if options.get("needs_registers") and not has_registers(options["system"]):
         not_applicable("the system has no keys to read and write")
     if (unless := options.get("unless")) and (reason := unless(plan.adapter)):

@@ -68,9 +68,9 @@ class ClientConversation:
     """Whether ``recognises`` proves the system. If not, the subclass calls ``confirm``."""
 
     def __init__(self, capture: CaptureContext, client: Flow, server: Flow, *, joined: bool) -> None:
+        """With ``joined``, the connection began before the capture."""
         self.capture = capture
         self.observed = capture.observed
-        self.joined = joined  # whether the connection began before the capture
         self.server = address(server)
         self.address = address(client)
         self.clients: dict[str, int] = {}  # this client's number in each database that it has used

@@ -260,10 +260,6 @@ class GobTypes:
         self._with_zeros = with_zeros
         self.inner_definitions: list[tuple[int, int, int]] = []  # of the last value: start, end, where it resumes
 
-    def forget(self) -> None:
-        """Forget the types, because another stream begins. After a hole, the types are still valid."""
-        self._types = dict(_WIRE)
-
     @property
     def known(self) -> bool:
         """Whether the stream has described any type."""

@@ -35,9 +35,6 @@ class Varints(dict[bytes | None, int]):
         return value
 
 
-_known = Varints()
-
-
 def read_varint(data: bytes, place: int, end: int) -> tuple[int, int]:
     """Return the number at ``place`` and the offset after it. Raises Malformed if it does not end before ``end``."""
     value = shift = 0
@@ -123,10 +120,3 @@ def replace_fields(data: bytes, values: Mapping[int, int | bytes]) -> bytes:
     """Return a message with these fields set, by number (see ``write_fields``). Raises Malformed."""
     unchanged = [(number, value) for number, value in fields(data) if number not in values]
     return write_fields(sorted([*unchanged, *values.items()], key=lambda field: field[0]))
-
-
-def one(value: int | bytes, kind: type[int] | type[bytes]) -> int | bytes:
-    """Return ``value`` if it has the expected wire type, else raise Malformed."""
-    if not isinstance(value, kind):
-        raise Malformed(f"a field holds {type(value).__name__}, not {kind.__name__}")
-    return value
