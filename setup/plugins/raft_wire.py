@@ -127,15 +127,9 @@ def raft_by_names(
     responses to ``success`` or ``reject``. ``commits_with_half`` is the trait of that name. ``group`` says where
     a message names its Raft group, such as ``port``. Raises InputError for a wrong setting.
     """
-    settings = WireSettings(
-        descriptor,
-        _join_paths(fields or {}),
-        _join_paths(messages or {}),
-        first_index,
-        codec,
-        outcomes or {},
-        group=group,
-    )
+    field_paths = _join_paths(fields or {})
+    message_paths = _join_paths(messages or {})
+    settings = WireSettings(descriptor, field_paths, message_paths, first_index, codec, outcomes or {}, group=group)
     content = {
         "descriptor": base64.b64encode(settings.descriptor).decode(),
         "fields": dict(settings.fields),

@@ -44,9 +44,8 @@ def list_failovers(account: Account, packets: Packets, acts: PeriodIndex[Obstacl
     victories = {(each.victory.node, each.victory.latest_ns): each for each in raft.elections if each.victory}
     for old, new in itertools.zip_longest(raft.tenures, raft.tenures[1:]):
         if old.stop_ns < NEVER:
-            yield from _Failover(account, acts, old, new, new and victories.get((new.node, new.start_ns))).divide(
-                packets
-            )
+            election = victories.get((new.node, new.start_ns)) if new else None
+            yield from _Failover(account, acts, old, new, election).divide(packets)
 
 
 class _Failover:

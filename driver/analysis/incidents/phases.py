@@ -156,10 +156,9 @@ class Investigation:
         """Return what began an outage whose first part has no cause, such as a wait for a call that was lost."""
         first = parts[0]
         has_reason = first.strength <= Strength.BLOCKS or first.kind is PhaseKind.ERRORS
+        near = self._acts.select(first.start_ns - OUTAGE_NS, first.start_ns + MOMENT_NS)
         acts = []
-        for act in _adapt_to_clients(
-            self._acts.select(first.start_ns - OUTAGE_NS, first.start_ns + MOMENT_NS), waiting
-        ):
+        for act in _adapt_to_clients(near, waiting):
             # A fault that was in force all along does not explain why an election, say, began just then.
             is_new = act.start_ns >= first.start_ns - OUTAGE_NS
             if is_new or (act.stop_ns > first.start_ns and not has_reason):

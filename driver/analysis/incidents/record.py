@@ -162,10 +162,8 @@ def _shorten(phases: Sequence[Phase], of_cluster: Sequence[Phase]) -> list[Phase
     for phase in phases:
         text = phase.text
         for told in of_cluster:
-            if (
-                told.text == phase.text
-                and told.start_s - _BRIEF_S < phase.start_s < phase.end_s < told.end_s + _BRIEF_S
-            ):
+            is_within = told.start_s - _BRIEF_S < phase.start_s < phase.end_s < told.end_s + _BRIEF_S
+            if told.text == phase.text and is_within:
                 text = "the cluster's outage"
         # A node reconnects and catches up between the two phases of its restart.
         earlier = [line for line in lines if line.kind not in (PhaseKind.RECONNECTION, PhaseKind.CATCH_UP)]

@@ -7,7 +7,7 @@ import contextlib
 import sqlite3
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import KW_ONLY, dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -294,6 +294,7 @@ def new_violations(folder: Path) -> Callable[[], list[RuleViolation]]:
     return fetch_new
 
 
+@dataclass
 class Invariants:
     """Checks Raft's invariants in the recorded messages.
 
@@ -305,43 +306,35 @@ class Invariants:
 
     name = "invariants"
 
-    def __init__(
-        self,
-        connection: sqlite3.Connection,
-        *,
-        unread_bytes: int = 0,
-        lossy: bool = False,
-        raised: str = "",
-        caveat: str = "",
-    ) -> None:
-        self._connection = connection
-        self._raised = raised
-        self._caveat = caveat
-        self._unread_bytes = unread_bytes
-        self._lossy = lossy
+    connection: sqlite3.Connection
+    _: KW_ONLY
+    unread_bytes: int = 0
+    lossy: bool = False
+    raised: str = ""
+    caveat: str = ""
 
     def check(self, history: History) -> Result:
         """Return the violations that the recorder found. The history is not used.
 
         The extent counts messages, and bytes that were passed over.
         """
-        violations = list_violations_by_time(self._connection)
-        rows = [row for row in violations if not (self._lossy and row["invariant"] in WHOLE_RECORD)]
-        messages = count_messages(self._connection)
-        not_asked = rules_not_asked(self._connection)
-        meta = read_meta(self._connection)
+        violations = list_violations_by_time(self.connection)
+        rows = [row for row in violations if not (self.lossy and row["invariant"] in WHOLE_RECORD)]
+        messages = count_messages(self.connection)
+        not_asked = rules_not_asked(self.connection)
+        meta = read_meta(self.connection)
         examples = [
             {name: row[name] for name in ("invariant", "sentence")} | {"witnesses": orjson.loads(row["witnesses"])}
             for row in rows[:_SHOWN]
         ]
         unexercised = list_never_at_stake(meta)
-        caveats = [*filter(None, [not_asked, *describe_coverage(meta), self._caveat])]
+        caveats = [*filter(None, [not_asked, *describe_coverage(meta), self.caveat])]
         details = {
             "messages": messages,
             "violations": examples,
             "broken": len(rows),
             "broken_rules": sorted({row["invariant"] for row in rows}),
-            "deviations": _deviations(self._connection),
+            "deviations": _deviations(self.connection),
             "not_asked": not_asked,
             "never_at_stake": unexercised,
             "applicable_rules": len(count_occasions(meta)),
@@ -366,8 +359,8 @@ class Invariants:
         elif corrections:
             sentence = "; ".join(describe_doubts(meta))
             remedy = f"{'; '.join(corrections)} (docs/reference/raft-by-names.md)"
-        elif self._raised:  # an exception of the codec ends the checks
-            why = "" if self._raised in unchecked else f"; the codec raised {self._raised}"
+        elif self.raised:  # an exception of the codec ends the checks
+            why = "" if self.raised in unchecked else f"; the codec raised {self.raised}"
             sentence = f"no Raft invariant violated in the {messages:,} messages that were understood{unchecked}{why}"
             remedy = "fix the codec, with raftmon decode and raftmon test codec"
         else:
@@ -377,7 +370,7 @@ class Invariants:
         result = Result(valid, self.name, f"{valid.value}: {sentence}", details)
         if remedy:
             result = result.with_advice(remedy)
-        return with_extent(result, Extent(messages, 0, self._unread_bytes), "messages", "bytes")
+        return with_extent(result, Extent(messages, 0, self.unread_bytes), "messages", "bytes")
 
 
 def rules_not_asked(connection: sqlite3.Connection) -> str:
