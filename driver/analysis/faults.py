@@ -15,17 +15,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.stored_counters import StoredCounters
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.events import (
-    NodeDied,
-    NodeKilled,
-    NodePaused,
-    NodeStopped,
-    OperationCalled,
-    RuleSignalled,
-    RulesPaused,
-    RulesResumed,
-    WorkloadBegan,
-)
+from raftmon.setup.util import events
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import Halt, RunLog
 
@@ -33,7 +23,7 @@ _LONGEST_START_NS = 500_000_000  # from a fault's first rule to its record
 _LONGEST_TITLE = 70
 _OF_A_DEAD_NODE = "dead-"  # these rules only silence its host
 _TOPOLOGY_OPTIONS = {"latency": "--link-latency", "loss": "--link-loss", "rate": "--topology"}  # by a rule's prefix
-_VERBS: dict[type, str] = {NodeKilled: "kill", NodeStopped: "stop", NodePaused: "pause"}
+_VERBS: dict[type, str] = {events.NodeKilled: "kill", events.NodeStopped: "stop", events.NodePaused: "pause"}
 
 
 class InForce(NamedTuple):
@@ -164,9 +154,9 @@ def _list_pauses(log: RunLog) -> Iterator[tuple[int, int]]:
     """Yield the times in which the monitor let all packets pass its rules."""
     paused_ns = None
     for event in log.events:
-        if isinstance(event, RulesPaused) and paused_ns is None:
+        if isinstance(event, events.RulesPaused) and paused_ns is None:
             paused_ns = event.time_ns
-        elif isinstance(event, RulesResumed) and paused_ns is not None:
+        elif isinstance(event, events.RulesResumed) and paused_ns is not None:
             yield paused_ns, event.time_ns
             paused_ns = None
     if paused_ns is not None:
@@ -236,7 +226,7 @@ def _read_window(window: Mapping[str, Any], log: RunLog) -> ActedFault:
 def _read_hits(span: Mapping[str, Any], log: RunLog) -> ActedFault:
     """Return a row of ``rule_hits``. If the rule began before the clients, or outlasted them, its hits date it."""
     in_force = InForce(span.get("start_ns", span["first_ns"]), span.get("stop_ns", span["last_ns"]))
-    was_early = any(in_force.start_ns <= each.begin_ns for each in log.select(WorkloadBegan))
+    was_early = any(in_force.start_ns <= each.begin_ns for each in log.select(events.WorkloadBegan))
     has_stayed = "stop_ns" not in span or (in_force.stop_ns or NEVER) >= (log.workload_end_ns or NEVER)
     period = {
         "start_ns": span["first_ns"] if was_early else in_force.start_ns,
@@ -280,8 +270,8 @@ def _list_rules(counters: StoredCounters, log: RunLog, topology: str) -> Iterato
 def _list_logged_steps(log: RunLog, counters: StoredCounters) -> Iterator[ActedFault]:
     """Yield each signal that halted a node, and each cut that the monitor did not make."""
     for halts, mechanism in ((log.downtimes, Mechanism.KILL), (log.pauses, Mechanism.PAUSE)):
-        for halt in (each for each in halts if not isinstance(each.cause, NodeDied)):
-            if isinstance(halt.cause, RuleSignalled):
+        for halt in (each for each in halts if not isinstance(each.cause, events.NodeDied)):
+            if isinstance(halt.cause, events.RuleSignalled):
                 name, did = f"rule {halt.cause.rule}", f"rule {halt.cause.rule} {halt.cause.what} {halt.node}"
             else:
                 name, did = f"{_VERBS[type(halt.cause)]}-{halt.node}", f"{halt.node} {halt.predicate}"
@@ -333,7 +323,7 @@ def _add_steps(fault: ActedFault, steps: list[ActedFault], row: Mapping[str, Any
 
 def _add_calls(fault: ActedFault, log: RunLog) -> ActedFault:
     """Confine an operation of the API to its calls, and to the nodes that they reached."""
-    calls = [call for call in log.select(OperationCalled) if call.fault == fault.name]
+    calls = [call for call in log.select(events.OperationCalled) if call.fault == fault.name]
     calls = [call for call in calls if fault.start_ns <= call.time_ns <= (fault.stop_ns or NEVER)]
     if not calls:
         return fault

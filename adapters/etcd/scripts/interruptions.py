@@ -10,17 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.etcd.api import EtcdApi
+from raftmon.adapters.etcd.scripts import circumstances
 from raftmon.adapters.etcd.scripts.administration import ALL_KEYS, check_nodes, clean_up, make_peer_url
-from raftmon.adapters.etcd.scripts.circumstances import (
-    SNAPSHOT_COUNT,
-    crash,
-    leave_behind,
-    outrun,
-    restart_with,
-    send_snapshot,
-    stop_orderly,
-    was_sent_snapshot,
-)
 from raftmon.adapters.etcd.scripts.sender import LEASE_S, Sender
 from raftmon.adapters.etcd.scripts.session import Session
 from raftmon.adapters.etcd.scripts.watching import Watching
@@ -107,10 +98,10 @@ def send_two_snapshots(session: Session) -> str:
     session.ask("Put", key=b"z", value=_LARGE_VALUE)
     session.begin_event(f"{node} got two snapshots while it defragmented")
     with _stall(session, node):
-        outrun(session, node)
-        leave_behind(session, node)
+        circumstances.outrun(session, node)
+        circumstances.leave_behind(session, node)
         # The stall may also block the follower's Raft loop, which then asks for no further snapshot.
-        has_second = until(lambda: was_sent_snapshot(session, node), session.timeout_s)
+        has_second = until(lambda: circumstances.was_sent_snapshot(session, node), session.timeout_s)
         folder = _find_snapshots(session, node)
         until(lambda: len(list(folder.glob("*.snap.db"))) < 2, _RELEASE_S)
     session.model.membership.absent.clear()
@@ -130,12 +121,12 @@ def interrupt_defragmentation(session: Session) -> str:
     with _stall(session, node):
         time.sleep(_STALL_S)
         session.cluster.inner.kill(node, host=False)
-    restart_with(session, node)
+    circumstances.restart_with(session, node)
     check_nodes(session)
     clean_up(session)
     session.begin_event("another defragmentation and a restart")
     session.ask("Defragment")
-    restart_with(session, node)
+    circumstances.restart_with(session, node)
     check_nodes(session)
     return "the data were the same after the crash, and after the next defragmentation"
 
@@ -159,10 +150,10 @@ def tear_last_entry(session: Session) -> str:
 
         session.judge.occasion = f"after a crash, with a last entry that {description}"
         with session.naming_crash(node, "max entry size limit exceeded", "cut entry fatal"):
-            restart_with(session, node)
+            circumstances.restart_with(session, node)
         session.ask("Put", key=b"r", value=description.encode())
         session.ask("HashKV")
-        crash(session)
+        circumstances.crash(session)
         check_nodes(session)
     return f"the member repaired {len(_TEARS)} kinds of torn entry"
 
@@ -179,7 +170,7 @@ def interrupt_compactions(session: Session) -> str:
     Sender(session, 0).stock()
     _queue_compactions(session)
     session.begin_event("restarts and a snapshot during compactions")
-    send_snapshot(session)
+    circumstances.send_snapshot(session)
     session.ask("Put", key=b"r")
     check_nodes(session)
     return "2 members restarted, and 1 took a snapshot, during 3 compactions"
@@ -190,9 +181,9 @@ def remove_receiver_of_snapshot(session: Session) -> str:
     cluster = session.cluster
     spare = cluster.inner.topology.spares[0].name
     session.ask("Put", key=b"z", value=_LARGE_VALUE)
-    for _ in range(SNAPSHOT_COUNT):
+    for _ in range(circumstances.SNAPSHOT_COUNT):
         session.ask("Put", key=b"r")
-    restart_with(session, session.leader)  # which forgets the entries before its snapshot
+    circumstances.restart_with(session, session.leader)  # which forgets the entries before its snapshot
     learner = session.ask("MemberAdd", peerURLs=[make_peer_url(session, spare)], isLearner=True).member.ID
 
     def is_sending() -> bool:
@@ -227,7 +218,7 @@ def stop_with_open_streams(session: Session) -> str:
         session.check(call, stream.receive(session.timeout_s))
 
     session.begin_event(f"the leader {node} got SIGTERM")
-    stop_orderly(session, node)
-    restart_with(session, node)
+    circumstances.stop_orderly(session, node)
+    circumstances.restart_with(session, node)
     check_nodes(session)
     return f"{node} ended with 3 open streams"

@@ -7,27 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
-from raftmon.driver.testing.scripts.raft.situations import (
-    NS_PER_S,
-    Orphans,
-    abandon_writes,
-    await_repair,
-    begin_orphans,
-    check_too_few_copies,
-    commit_in_new_term,
-    count_nodes_with_quorum_of_three,
-    count_padding,
-    find_commit,
-    is_lost,
-    leave_orphans,
-    need_in_office,
-    need_orphans,
-    replicate_to,
-    require_all_vote,
-    require_concurrent_writes,
-    suggest_half,
-    take_over,
-)
+from raftmon.driver.testing.scripts.raft import situations
 from raftmon.driver.testing.steering.conditions import (
     FOLLOWS,
     LEADS,
@@ -54,24 +34,24 @@ def test_leader_alone_commits_nothing(raft: TestRaft) -> None:
     raft.only(raft.heartbeats(leader))
     write = raft.propose(leader)
 
-    if commit := find_commit(raft, leader, write):
+    if commit := situations.find_commit(raft, leader, write):
         raft.broken(f"{commit}, which no follower has", write.append)
     raft.kept(f"{leader} did not commit entry {write.index}, which no follower has", write.append)
 
 
-@pytest.mark.cluster(nodes=count_nodes_with_quorum_of_three)
+@pytest.mark.cluster(nodes=situations.count_nodes_with_quorum_of_three)
 def test_commit_needs_majority(raft: TestRaft) -> None:
     """An entry is committed only when more than half of the nodes have it. Each node counts once (3.5)."""
-    require_all_vote(raft)
+    situations.require_all_vote(raft)
     leader, follower, *_ = raft.nodes
     if "duplicate" not in raft.codec.refuses:
         raft.intercept(f"{follower}->{leader} MsgAppResp index > {raft.index}", "duplicate 2 count 3")
-    check_too_few_copies(raft, follower, f"2 of {len(raft.nodes)} nodes have", suggest_half(raft))
+    situations.check_too_few_copies(raft, follower, f"2 of {len(raft.nodes)} nodes have", situations.suggest_half(raft))
 
 
 def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
     """An acknowledgement covers only the entries of its append, not later ones (figure 2, matchIndex)."""
-    require_concurrent_writes(raft)
+    situations.require_concurrent_writes(raft)
     leader, follower, third = raft.nodes
     acks = f"{follower}->{leader} MsgAppResp index > {raft.index}"
     late = raft.hold(acks, 1)
@@ -89,7 +69,7 @@ def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
     raft.until(first.succeeded, "the commit of the first write")
 
     ack = raft.expect(acks, after=0)
-    if commit := find_commit(raft, leader, second):
+    if commit := situations.find_commit(raft, leader, second):
         raft.broken(f"{commit}, although {follower} has only entry {first.index}", second.append, ack)
     raft.kept(f"{leader} committed entry {first.index}, and not {second.index}", second.append, ack)
 
@@ -112,21 +92,21 @@ def test_rejection_is_no_ack(raft: TestRaft) -> None:
     # A leader that does not wait for responses sends an append after the lost one. All others do when elected again.
     beyond_log = f"{leader}->{follower} MsgApp index >= {write.index}"
     raft.only(raft.heartbeats(leader), beyond_log, refusals)
-    for _ in range(1 + count_padding(raft)):
+    for _ in range(1 + situations.count_padding(raft)):
         raft.begin_write(leader)
     _check_uncommitted(raft, write, follower)
 
     raft.stand(*raft.nodes)
     term = raft.elect(leader, follower, also=[beyond_log, refusals])
     refusal = raft.expect(refusals, lambda response: response.reject and response.delivered)
-    need_in_office(raft, leader, term, refusal)
+    situations.need_in_office(raft, leader, term, refusal)
 
     _check_uncommitted(raft, write, follower)
     raft.kept(f"{leader} committed nothing after the refusal of {follower}", refusal)
 
 
 def _check_uncommitted(raft: TestRaft, write: Proposal, follower: str) -> None:
-    if commit := find_commit(raft, raft.leader, write):
+    if commit := situations.find_commit(raft, raft.leader, write):
         raft.broken(f"{commit}, which no follower has", write.append, raft.sent(f"source {follower} MsgAppResp"))
 
 
@@ -149,7 +129,7 @@ def test_old_entry_not_committed_by_counting(raft: TestRaft) -> None:
     if ack is None or not raft.sent(f"{leader}->{follower} MsgApp entries > 0 index < {first}", delivered):
         own_entry = raft.sent(f"source {leader} MsgApp", lambda append: append.last_index > last)
         raft.settle()
-        orphans = leave_orphans(raft)
+        orphans = situations.leave_orphans(raft)
         term, ack = _resend_orphans(raft, orphans, begins_with_entry=own_entry is not None)
         later = _check_not_counted(raft, orphans.first, orphans.last, term, ack)
     raft.kept(f"{raft.leader}, in term {term}, did not commit {_describe_old_entry(raft, ack)}", ack, later)
@@ -171,7 +151,7 @@ def _check_not_counted(raft: TestRaft, first: int, last: int, term: int, ack: Me
     return later
 
 
-def _resend_orphans(raft: TestRaft, orphans: Orphans, *, begins_with_entry: bool) -> tuple[int, Message]:
+def _resend_orphans(raft: TestRaft, orphans: situations.Orphans, *, begins_with_entry: bool) -> tuple[int, Message]:
     """Elect the leader again, and let it send a follower only old entries. Return its term and the acknowledgement."""
     leader, follower, _ = raft.nodes
     appends = f"{leader}->{follower} MsgApp"
@@ -198,12 +178,12 @@ def _prepare_old_entries(raft: TestRaft) -> tuple[int, int, str]:
     """
     traits = raft.traits
     if traits.append_entries:
-        orphans = leave_orphans(raft, traits.append_entries + 5)
+        orphans = situations.leave_orphans(raft, traits.append_entries + 5)
     elif traits.append_bytes:
         size = min(_LARGEST_VALUE, traits.append_bytes // 4 + 1)
-        orphans = leave_orphans(raft, traits.append_bytes // size + 2, "v" * size)
+        orphans = situations.leave_orphans(raft, traits.append_bytes // size + 2, "v" * size)
     else:
-        write, _ = replicate_to(raft, raft.nodes[1], is_counted=False)
+        write, _ = situations.replicate_to(raft, raft.nodes[1], is_counted=False)
         end, *_ = raft.stand(*raft.nodes)
         return write.index, end.index, "entries = 0"
 
@@ -215,8 +195,8 @@ def _prepare_old_entries(raft: TestRaft) -> tuple[int, int, str]:
 @pytest.mark.cluster(nodes=5)
 def test_old_ack_not_counted(raft: TestRaft) -> None:
     """A leader ignores acknowledgements from an earlier term, whether remembered or delivered late (figure 2, 3.3)."""
-    require_all_vote(raft)
-    require_concurrent_writes(raft)
+    situations.require_all_vote(raft)
+    situations.require_concurrent_writes(raft)
     leader, stale, second, *others = raft.nodes
     acks = f"{stale}->{leader} MsgAppResp"
 
@@ -233,7 +213,7 @@ def test_old_ack_not_counted(raft: TestRaft) -> None:
     # Another leader replaces these entries. Then the first one puts a new entry at an index that was acknowledged.
     _need_open(raft, remembered)
     raft.stand(leader)
-    append = commit_in_new_term(raft, second, *others, leader)
+    append = situations.commit_in_new_term(raft, second, *others, leader)
     raft.expect(f"{leader}->{second} MsgAppResp index >= {append.last_index}", accepted)
     term = raft.elect(leader, second, *others, also=[replication(leader, second)])
     raft.begin_write(leader)
@@ -245,7 +225,7 @@ def test_old_ack_not_counted(raft: TestRaft) -> None:
             raft.begin_write(leader)
         raft.sent(f"{second}->{leader} MsgAppResp index > {remembered.index}", accepted, within_s=3 * raft.quiet_s)
         raft.release(late)
-    need_in_office(raft, leader, term, raft.now())
+    situations.need_in_office(raft, leader, term, raft.now())
 
     inherited = raft.messages(f"source {leader} MsgVote", after=append)[0].index
     commits = f"source {leader} {LEADS} commit > {inherited}"
@@ -260,10 +240,10 @@ def test_old_ack_not_counted(raft: TestRaft) -> None:
 def test_follower_commits_only_matching(raft: TestRaft) -> None:
     """A follower commits only entries that are known to match its leader's (figure 2, AppendEntries 5)."""
     raft.has_applied(raft.leader, raft.new_key())  # ends the test at once if stores cannot be read
-    orphans = leave_orphans(raft, 5)
+    orphans = situations.leave_orphans(raft, 5)
     follower, second, leader = raft.nodes
     with raft.paused(follower):
-        commit_in_new_term(raft, second, leader)
+        situations.commit_in_new_term(raft, second, leader)
         raft.expect(f"{second}->{leader} {LEADS} commit >= {orphans.first}", delivered)
 
     # The follower gets all that carries the commit index, except what would repair its log.
@@ -275,7 +255,7 @@ def test_follower_commits_only_matching(raft: TestRaft) -> None:
     write = orphans.writes[0]
     if raft.within(lambda: raft.has_applied(follower, write.key), raft.quiet_s):
         raft.broken(f"{follower} applied its entry {write.index}, but another one was committed", write.append, heard)
-    need_orphans(raft, orphans)
+    situations.need_orphans(raft, orphans)
     raft.need(response.term <= heard.term, f"{follower} was in a later term")
     raft.kept(f"{follower} did not apply its entry {write.index}, at which another one was committed", heard, response)
 
@@ -285,7 +265,7 @@ def test_overwritten_write_not_acknowledged(raft: TestRaft) -> None:
     _check_unacknowledged(raft, 3, _overwrite_by_successor)
 
 
-def _overwrite_by_successor(raft: TestRaft, orphans: Orphans, append: Message) -> Message:
+def _overwrite_by_successor(raft: TestRaft, orphans: situations.Orphans, append: Message) -> Message:
     old, leader = raft.leader, append.source
     for _ in orphans.writes:
         raft.write(leader)
@@ -296,16 +276,16 @@ def _overwrite_by_successor(raft: TestRaft, orphans: Orphans, append: Message) -
 
 def test_self_overwritten_write_not_acknowledged(raft: TestRaft) -> None:
     """A leader that is elected again does not acknowledge an old write for its new entry at that index (figure 2)."""
-    require_concurrent_writes(raft)
+    situations.require_concurrent_writes(raft)
     _check_unacknowledged(raft, _STALE_ENTRIES, _overwrite_by_itself)
 
 
-def _overwrite_by_itself(raft: TestRaft, orphans: Orphans, append: Message) -> Message:
+def _overwrite_by_itself(raft: TestRaft, orphans: situations.Orphans, append: Message) -> Message:
     # The interim leader replaces only the first entries, which cuts off the others.
     old, interim, third = raft.nodes
-    await_repair(raft, old, append)
+    situations.await_repair(raft, old, append)
     raft.need(append.last_index < orphans.last, f"{interim} replaced all entries by itself")
-    term = take_over(raft, old, interim, third)
+    term = situations.take_over(raft, old, interim, third)
 
     # A new write may fail, because the old one still occupies its index.
     for _ in orphans.writes:
@@ -315,7 +295,7 @@ def _overwrite_by_itself(raft: TestRaft, orphans: Orphans, append: Message) -> M
 
 
 def _check_unacknowledged(
-    raft: TestRaft, count: int, overwrite: Callable[[TestRaft, Orphans, Message], Message]
+    raft: TestRaft, count: int, overwrite: Callable[[TestRaft, situations.Orphans, Message], Message]
 ) -> None:
     """Check that a replaced leader acknowledges none of its writes. If they time out, try again in a faster way.
 
@@ -329,7 +309,7 @@ def _check_unacknowledged(
         last = orphans.writes[: max(1, orphans.last - orphans.first + 1)][-1]  # further ones have no entry
         last.succeeded(raft.quiet_s)
         for write in orphans.writes:
-            if write.succeeded() and is_lost(raft, decision.source, write):
+            if write.succeeded() and situations.is_lost(raft, decision.source, write):
                 raft.broken(f"{old} acknowledged the write of {write.key}, whose entry was replaced", decision)
         raft.need_connected(old, last.error)
         if not 0 < last.ended_ns < decision.time_ns - _RACE_NS or _has_ended_with_term(raft, last, orphans.writes[0]):
@@ -339,18 +319,20 @@ def _check_unacknowledged(
     raise NotSetUp(f"{old} ended the writes after {last.duration_s:.1f} s, before their entries were replaced")
 
 
-def _replace_leader(raft: TestRaft, count: int, *, is_urgent: bool) -> tuple[Orphans, Message]:
+def _replace_leader(raft: TestRaft, count: int, *, is_urgent: bool) -> tuple[situations.Orphans, Message]:
     """Leave the leader with open writes, and let it follow a successor. Return them, and the successor's append."""
     old, new, third = raft.nodes
     if not is_urgent:
-        return abandon_writes(raft, count, gap_s=_GAP_S), commit_in_new_term(raft, new, third, old)
+        orphans = situations.abandon_writes(raft, count, gap_s=_GAP_S)
+        return orphans, situations.commit_in_new_term(raft, new, third, old)
     if raft.traits.check_quorum:  # it would resign before it took writes after the election
         raft.only(raft.heartbeats(old))
-        return begin_orphans(raft, count, gap_s=_GAP_S), commit_in_new_term(raft, new, third, old)
+        orphans = situations.begin_orphans(raft, count, gap_s=_GAP_S)
+        return orphans, situations.commit_in_new_term(raft, new, third, old)
 
     with raft.paused(old):
-        append = commit_in_new_term(raft, new, third)
-    orphans = begin_orphans(raft, append.last_index - raft.index + 2, gap_s=_GAP_S)
+        append = situations.commit_in_new_term(raft, new, third)
+    orphans = situations.begin_orphans(raft, append.last_index - raft.index + 2, gap_s=_GAP_S)
     raft.only(replication(new, old, third))
     return orphans, append
 
@@ -361,5 +343,5 @@ def _has_ended_with_term(raft: TestRaft, write: Proposal, first: Proposal) -> bo
         return False
     led = raft.messages(f"source {raft.leader} {LEADS} term = {raft.term}", after=0)[-1]
     repair = raft.expect(f"target {raft.leader} MsgApp term > {raft.term}", delivered, after=0)
-    timeouts_later = (write.ended_ns - led.time_ns) / NS_PER_S / raft.traits.election_timeout_s[0]
+    timeouts_later = (write.ended_ns - led.time_ns) / situations.NS_PER_S / raft.traits.election_timeout_s[0]
     return -0.5 < timeouts_later < 1 or write.ended_ns > repair.time_ns

@@ -5,18 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
-from raftmon.driver.testing.scripts.raft.situations import (
-    abandon_writes,
-    await_repair,
-    commit_in_new_term,
-    count_padding,
-    is_lost,
-    leave_orphans,
-    need_orphans,
-    replicate_to,
-    require_concurrent_writes,
-    require_late_delivery,
-)
+from raftmon.driver.testing.scripts.raft import situations
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
@@ -40,7 +29,7 @@ _MOST_ROUNDS = 4
 
 def test_gap_refused(raft: TestRaft) -> None:
     """A follower refuses an append if it lacks the entry before it (figure 2, AppendEntries 2)."""
-    orphans = leave_orphans(raft, 1 + count_padding(raft), in_one_term=True)
+    orphans = situations.leave_orphans(raft, 1 + situations.count_padding(raft), in_one_term=True)
     leader, follower, third = raft.nodes
 
     beyond_log = f"{leader}->{follower} {LEADS} index >= {orphans.first}"
@@ -50,18 +39,18 @@ def test_gap_refused(raft: TestRaft) -> None:
 
 def test_previous_term_checked(raft: TestRaft) -> None:
     """A follower refuses an append if the preceding entry's term does not match (figure 2, AppendEntries 2)."""
-    require_concurrent_writes(raft)
-    orphans = leave_orphans(raft, _ORPHANS + count_padding(raft))
+    situations.require_concurrent_writes(raft)
+    orphans = situations.leave_orphans(raft, _ORPHANS + situations.count_padding(raft))
     follower, second, leader = raft.nodes
 
     # The first append of the third leader follows an entry of the second one.
     with raft.paused(follower):
-        commit_in_new_term(raft, second, leader)
-        for _ in range(count_padding(raft)):
+        situations.commit_in_new_term(raft, second, leader)
+        for _ in range(situations.count_padding(raft)):
             raft.write(second)
     conflicting = f"{leader}->{follower} {LEADS} log_term > {raft.term} index <= {orphans.last}"
     raft.elect(leader, second, also=[conflicting, replication(leader, second)])
-    need_orphans(raft, orphans)
+    situations.need_orphans(raft, orphans)
     _check_refused(raft, conflicting, f"which has term {raft.term} in its log")
 
 
@@ -81,13 +70,13 @@ def _check_refused(raft: TestRaft, appends: str, reason: str) -> None:
 
 def test_conflict_truncated(raft: TestRaft) -> None:
     """A follower deletes a conflicting entry, and all that follow it (figure 2, AppendEntries 3)."""
-    orphans = leave_orphans(raft, _ORPHANS)
+    orphans = situations.leave_orphans(raft, _ORPHANS)
     follower, leader, third = raft.nodes
-    append = commit_in_new_term(raft, leader, third, follower)
-    need_orphans(raft, orphans)
+    append = situations.commit_in_new_term(raft, leader, third, follower)
+    situations.need_orphans(raft, orphans)
     acks = f"{follower}->{leader} MsgAppResp"
     if raft.sent(f"{acks} index >= {append.last_index}", accepted, within_s=raft.patience_s):
-        ack = await_repair(raft, follower, append)
+        ack = situations.await_repair(raft, follower, append)
     else:  # a follower that kept the first conflicting entry refuses the appends after it
         ack = raft.expect(f"{acks} index >= {orphans.first}", accepted)
 
@@ -100,8 +89,8 @@ def test_conflict_truncated(raft: TestRaft) -> None:
 
 def test_late_append_cuts_nothing(raft: TestRaft) -> None:
     """A follower leaves its log unchanged if it already has an append's entries (figure 2, AppendEntries 3 and 4)."""
-    require_late_delivery(raft)
-    require_concurrent_writes(raft)
+    situations.require_late_delivery(raft)
+    situations.require_concurrent_writes(raft)
     leader, follower, _ = raft.nodes
 
     # The follower must not learn of a commit, because some ignore all appends below their commit index.
@@ -118,11 +107,11 @@ def test_late_append_cuts_nothing(raft: TestRaft) -> None:
 
 def test_late_heartbeat_cuts_nothing(raft: TestRaft) -> None:
     """An append without entries conflicts with none, so it deletes none (figure 2, AppendEntries 3)."""
-    require_late_delivery(raft)
+    situations.require_late_delivery(raft)
     leader, follower, _ = raft.nodes
     late = raft.hold(f"{leader}->{follower} (MsgHeartbeat or MsgApp entries = 0)", 1)
     raft.wait_held(late)
-    _, ack = replicate_to(raft, follower, is_counted=False)
+    _, ack = situations.replicate_to(raft, follower, is_counted=False)
     _check_log_stays(raft, late, ack, "a late heartbeat", response_kinds=FOLLOWS)
 
 
@@ -162,12 +151,12 @@ def _find_late_response(raft: TestRaft, ack: Message, kinds: str, released_ns: i
 def test_leader_keeps_its_entries(raft: TestRaft) -> None:
     """A leader never deletes or changes its own entries, and commits older entries together with them (3.5, 3.6)."""
     leader, *followers = raft.nodes
-    write = abandon_writes(raft, 1).writes[0]
-    append = commit_in_new_term(raft, leader, *followers)
+    write = situations.abandon_writes(raft, 1).writes[0]
+    append = situations.commit_in_new_term(raft, leader, *followers)
 
     if changed := raft.sent(f"source {leader} {LEADS} index = {write.index} log_term > {raft.term}"):
         raft.broken(f"{leader} has another term in its entry {write.index} after its election", write.append, changed)
-    if is_lost(raft, leader, write):
+    if situations.is_lost(raft, leader, write):
         raft.broken(f"{leader} lost its entry {write.index} when it was elected again", write.append, append)
     raft.kept(f"{leader} committed its entry {write.index} of term {raft.term} in term {append.term}", append)
 
@@ -197,16 +186,16 @@ def _lose_append(raft: TestRaft) -> int:
 
 def test_leader_finds_matching_entry(raft: TestRaft) -> None:
     """After a refusal, a leader goes back in its log until the follower accepts (figure 2, nextIndex)."""
-    orphans = leave_orphans(raft, 2)
+    orphans = situations.leave_orphans(raft, 2)
     follower, second, leader = raft.nodes
     with raft.paused(follower):
-        append = commit_in_new_term(raft, second, leader)
-        for _ in range(count_padding(raft)):
+        append = situations.commit_in_new_term(raft, second, leader)
+        for _ in range(situations.count_padding(raft)):
             raft.write(second)
 
     raft.elect(leader, second, also=[replication(leader, second, follower)])
     first = raft.expect(f"{leader}->{follower} MsgApp", delivered)
-    need_orphans(raft, orphans)
+    situations.need_orphans(raft, orphans)
     if first.index < orphans.first and not raft.sent(f"{follower}->{leader} {FOLLOWS}", rejected):
         not_applicable(f"a new leader's first append begins after entry {first.index}, so no follower refuses it")
     _check_catches_up(raft, leader, follower, append.last_index)

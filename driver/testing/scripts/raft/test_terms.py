@@ -8,17 +8,8 @@ from typing import NoReturn
 import pytest
 
 from raftmon.driver.testing.outcomes import NotSetUp
+from raftmon.driver.testing.scripts.raft import situations
 from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter, await_response, choose_later_term, elect_in_term
-from raftmon.driver.testing.scripts.raft.situations import (
-    NS_PER_S,
-    SURE_SHARE,
-    commit_in_new_term,
-    end_without,
-    find_victory,
-    outrun_leader,
-    require_late_delivery,
-    stand_in_one_term,
-)
 from raftmon.driver.testing.steering.advice import describe_deposed, list_elections
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
@@ -45,7 +36,7 @@ _MOST_ROUNDS = 5
 def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
     """A leader that receives a response of a later term becomes a follower (3.3)."""
     leader, ahead, third = raft.nodes
-    outrun_leader(raft, ahead, third)
+    situations.outrun_leader(raft, ahead, third)
 
     raft.only(replication(leader, ahead, third))
     raft.begin_write(leader)  # some leaders read the term only in responses to entries
@@ -55,7 +46,7 @@ def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
         is_silent = raft.traits.refuses_silently or _ignores_leader(raft, ahead)
         raft.need(is_silent, f"{leader} got no response of a later term from {ahead}")
         lack = "a node does not respond to the leader of an earlier term"
-        end_without(raft, lack, request, is_declared=raft.traits.answers_old_leader)
+        situations.end_without(raft, lack, request, is_declared=raft.traits.answers_old_leader)
     response = raft.expect(later_terms, delivered)
 
     stood = raft.sent(f"source {leader} {ASKS}", after=response, within_s=raft.patience_s)
@@ -93,7 +84,7 @@ def test_leader_follows_later_leader(raft: TestRaft) -> None:
     """A leader that receives an append of a later term adopts that term, and follows (3.3)."""
     old, new, third = raft.nodes
     with raft.paused(old):
-        append = commit_in_new_term(raft, new, third)
+        append = situations.commit_in_new_term(raft, new, third)
         raft.only(replication(new, old, third))
     _check_follows(raft, old, new, append.term)
 
@@ -133,7 +124,7 @@ def _check_follows_in_own_term(raft: TestRaft) -> None:
         return
 
     # Its timer may have expired as the last message arrived, but the one before must have reset it.
-    since_ns = again.time_ns - int(SURE_SHARE * shortest_s * NS_PER_S)
+    since_ns = again.time_ns - int(situations.SURE_SHARE * shortest_s * situations.NS_PER_S)
     recent = raft.messages(f"{winner}->{candidate} {LEADS} term = {term}", delivered, after=since_ns)
     answers = [response for response in responses if recent and recent[0].id < response.id < again.id]
     is_certain = len(answers) > 1 and answers[-1].time_ns - answers[0].time_ns > _RACE_NS
@@ -169,7 +160,7 @@ def _check_follows(raft: TestRaft, node: str, leader: str, term: int) -> None:
 def test_old_leader_refused(raft: TestRaft) -> None:
     """A node accepts no append and no heartbeat from the leader of an earlier term (figure 2, AppendEntries 1)."""
     leader, ahead, third = raft.nodes
-    stood = outrun_leader(raft, ahead, third)
+    stood = situations.outrun_leader(raft, ahead, third)
 
     raft.only(replication(leader, third), f"{leader}->{ahead} {LEADS}")
     write = raft.propose(leader)
@@ -190,7 +181,7 @@ def test_old_leader_refused(raft: TestRaft) -> None:
 
 def test_old_candidate_refused(raft: TestRaft) -> None:
     """A node grants no vote to a request of an earlier term (figure 2, RequestVote 1)."""
-    require_late_delivery(raft)
+    situations.require_late_delivery(raft)
     voter, candidate, behind = raft.nodes
     raft.only(raft.heartbeats(voter), replication(voter, candidate))
     raft.write(voter)
@@ -244,9 +235,9 @@ def _deliver_old_request(raft: TestRaft, voter: str, candidate: str, behind: str
 
 def test_old_vote_not_counted(raft: TestRaft) -> None:
     """A candidate counts only the votes of its current term (3.3, 3.4)."""
-    require_late_delivery(raft)
+    situations.require_late_delivery(raft)
     third, candidate, voter = raft.nodes
-    stand_in_one_term(raft)
+    situations.stand_in_one_term(raft)
     late = raft.hold(f"{voter}->{candidate} MsgVoteResp")
     ballot = ask_free_voter(raft, candidate, voter, third)
     raft.need(ballot.granted, f"{voter} refused its vote")
@@ -257,7 +248,7 @@ def test_old_vote_not_counted(raft: TestRaft) -> None:
     again = raft.expect(f"source {candidate} MsgVote term > {last_asked.term}")
     raft.release(late)
 
-    if leads := find_victory(raft, candidate, again.term):
+    if leads := situations.find_victory(raft, candidate, again.term):
         raft.broken(
             f"{candidate} won term {leads.term} by a vote of term {ballot.request.term}", ballot.response, leads
         )

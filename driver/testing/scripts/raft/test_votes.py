@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.scripts.raft import situations
 from raftmon.driver.testing.scripts.raft.ballots import (
     Ballot,
     Rivals,
@@ -15,19 +16,6 @@ from raftmon.driver.testing.scripts.raft.ballots import (
     choose_later_term,
     elect_in_term,
     release_request,
-)
-from raftmon.driver.testing.scripts.raft.situations import (
-    NS_PER_S,
-    end_without,
-    find_victory,
-    leave_orphans,
-    need_orphans,
-    replicate_to,
-    require_all_vote,
-    require_concurrent_writes,
-    require_late_delivery,
-    require_pre_vote,
-    stand_in_one_term,
 )
 from raftmon.driver.testing.steering.conditions import (
     FOLLOWS,
@@ -78,7 +66,7 @@ def test_vote_outlasts_leader(raft: TestRaft) -> None:
 
 
 def _require_follower_to_decide(raft: TestRaft) -> None:
-    require_late_delivery(raft)
+    situations.require_late_delivery(raft)
     if raft.traits.leader_stickiness and not raft.has_pre_vote:
         not_applicable("a follower ignores requests for votes until it leaves its leader's term")
 
@@ -146,7 +134,7 @@ def test_own_vote_outlasts_candidacy(raft: TestRaft) -> None:
 def _lose_as_first_candidate(raft: TestRaft, loser: str, winner: str, third: str) -> tuple[Message, str]:
     """With pre-vote, let a candidate hear the winner of its term. Return its request, and the hold of the winner's."""
     _put_leader_ahead(raft)
-    stand_in_one_term(raft)
+    situations.stand_in_one_term(raft)
     term = raft.newest_term() + 1
     late = raft.hold(f"{winner}->{loser} MsgVote term = {term}", 1)
 
@@ -175,17 +163,17 @@ def _lose_as_late_candidate(raft: TestRaft, loser: str, winner: str, third: str)
 
 def test_no_vote_for_shorter_log(raft: TestRaft) -> None:
     """A node refuses a candidate whose log ends in the same term as its own, but is shorter (3.6.1)."""
-    orphans = leave_orphans(raft, in_one_term=True)
+    orphans = situations.leave_orphans(raft, in_one_term=True)
     voter, candidate, third = raft.nodes
     ballot = ask_free_voter(raft, candidate, voter, third)
-    need_orphans(raft, orphans)
+    situations.need_orphans(raft, orphans)
     _check_log_refused(raft, ballot, f"whose log lacks its entry {orphans.last}", orphans.writes[0].append)
 
 
 def test_no_pre_vote_for_shorter_log(raft: TestRaft) -> None:
     """A node grants a pre-vote only to a candidate whose log is up to date (4.2.3, 9.6)."""
-    require_pre_vote(raft)
-    orphans = leave_orphans(raft, in_one_term=True)
+    situations.require_pre_vote(raft)
+    orphans = situations.leave_orphans(raft, in_one_term=True)
     own, *others = raft.stand(*raft.nodes)
     voter = own.source
     candidate = max(others, key=lambda request: request.term).source  # one of them may have ended the leader's term
@@ -193,7 +181,7 @@ def test_no_pre_vote_for_shorter_log(raft: TestRaft) -> None:
     request = raft.expect(f"{candidate}->{voter} MsgPreVote", delivered)
     raft.need(request.term >= own.term, f"{voter} was in a later term than {candidate}")
     ballot = await_response(raft, request)
-    need_orphans(raft, orphans)
+    situations.need_orphans(raft, orphans)
     _check_log_refused(raft, ballot, f"whose log lacks its entry {orphans.last}", own)
 
 
@@ -230,23 +218,23 @@ def test_vote_for_shorter_newer_log(raft: TestRaft) -> None:
 
 def _diverge(raft: TestRaft) -> Message:
     """Give the first node a longer log, and the second one a later last term. Return the second one's request."""
-    require_concurrent_writes(raft)
-    orphans = leave_orphans(raft, _ORPHANS, in_one_term=True)
+    situations.require_concurrent_writes(raft)
+    orphans = situations.leave_orphans(raft, _ORPHANS, in_one_term=True)
     _, newer, third = raft.nodes
 
     raft.elect(newer, third)
     if not raft.sent(f"source {newer} MsgApp entries > 0", within_s=raft.quiet_s / 2):
         raft.propose(newer)  # this system begins a term without an entry
-    end, _ = stand_in_one_term(raft, newer, third)
+    end, _ = situations.stand_in_one_term(raft, newer, third)
     raft.need(end.log_term > raft.term and end.index < orphans.last, f"{newer} has no shorter log of a later term")
-    need_orphans(raft, orphans)
+    situations.need_orphans(raft, orphans)
     return end
 
 
 def test_request_names_last_entry(raft: TestRaft) -> None:
     """A candidate's request has the index and the term of its last entry, committed or not (figure 2, RequestVote)."""
     _, candidate, third = raft.nodes
-    write, ack = replicate_to(raft, candidate, is_counted=False)
+    write, ack = situations.replicate_to(raft, candidate, is_counted=False)
 
     # In the second election, the candidate's previous term is no longer that of its last entry.
     raft.only(pre_votes(candidate, third))
@@ -263,11 +251,11 @@ def test_refusal_is_no_vote(raft: TestRaft) -> None:
     """A candidate counts only the votes that were granted (3.4)."""
     if raft.traits.refuses_silently:
         not_applicable("a node that refuses a vote sends no response")
-    leave_orphans(raft, in_one_term=True)
+    situations.leave_orphans(raft, in_one_term=True)
     voter, candidate, third = raft.nodes
     ballot = ask_free_voter(raft, candidate, voter, third, answered=True)
 
-    leads = find_victory(raft, candidate, ballot.request.term)
+    leads = situations.find_victory(raft, candidate, ballot.request.term)
     raft.need(not raft.sent(f"target {candidate} MsgVoteResp", accepted), f"{voter} voted for a shorter log")
     if leads:
         raft.broken(f"{candidate} won term {leads.term} by a refusal", ballot.response, leads)
@@ -276,9 +264,9 @@ def test_refusal_is_no_vote(raft: TestRaft) -> None:
 
 def test_pre_vote_is_no_vote(raft: TestRaft) -> None:
     """A candidate does not count a pre-vote that arrives during its election (9.6)."""
-    require_pre_vote(raft)
+    situations.require_pre_vote(raft)
     third, candidate, voter = raft.nodes
-    stand_in_one_term(raft)
+    situations.stand_in_one_term(raft)
 
     delay_s = raft.traits.election_timeout_s[0] / 2
     late = f"{voter}->{candidate} MsgPreVoteResp"
@@ -286,9 +274,10 @@ def test_pre_vote_is_no_vote(raft: TestRaft) -> None:
     raft.only(pre_votes(candidate, voter, third))
     grant = raft.expect(late, accepted)
     request = raft.expect(f"source {candidate} MsgVote")
-    raft.need(request.time_ns < grant.time_ns + delay_s * NS_PER_S, "the pre-vote arrived before the election")
+    arrival_ns = grant.time_ns + delay_s * situations.NS_PER_S
+    raft.need(request.time_ns < arrival_ns, "the pre-vote arrived before the election")
 
-    if leads := find_victory(raft, candidate, request.term):
+    if leads := situations.find_victory(raft, candidate, request.term):
         raft.broken(f"{candidate} won term {leads.term} by a pre-vote", request, grant, leads)
     raft.require_awaited(late)
     raft.kept(f"{candidate} did not win term {request.term} by a late pre-vote", request, grant)
@@ -296,9 +285,9 @@ def test_pre_vote_is_no_vote(raft: TestRaft) -> None:
 
 def test_pre_vote_of_lagging_voter_counts(raft: TestRaft) -> None:
     """A majority of pre-votes starts an election, even if the voter has missed the candidate's last term (9.6)."""
-    require_pre_vote(raft)
+    situations.require_pre_vote(raft)
     _, candidate, voter = raft.nodes
-    stand_in_one_term(raft)
+    situations.stand_in_one_term(raft)
     raft.only(pre_votes(candidate, voter))
     lost = raft.expect(f"source {candidate} MsgVote")
     period = QuorumPeriod(
@@ -314,16 +303,16 @@ def test_pre_vote_of_lagging_voter_counts(raft: TestRaft) -> None:
     grant = raft.sent(f"{voter}->{candidate} MsgPreVoteResp", accepted, after=lost)
     if grant is None or grant.id > request.id:
         lack = "a candidate repeats its election without another pre-vote"
-        end_without(raft, lack, lost, request, is_declared=raft.traits.always_pre_votes)
+        situations.end_without(raft, lack, lost, request, is_declared=raft.traits.always_pre_votes)
     raft.kept(f"{candidate} counted the pre-vote of {voter}, which had missed term {lost.term}", lost, grant, request)
 
 
 @pytest.mark.cluster(nodes=4)
 def test_leader_needs_majority(raft: TestRaft) -> None:
     """A candidate needs the votes of more than half of the nodes, all in one term. Each node counts once (3.4)."""
-    require_all_vote(raft)
+    situations.require_all_vote(raft)
     third, candidate, *voters = raft.nodes
-    stand_in_one_term(raft)
+    situations.stand_in_one_term(raft)
 
     grants = []
     for voter in voters:  # the second vote is a majority for a candidate that remembers the first
@@ -335,7 +324,7 @@ def test_leader_needs_majority(raft: TestRaft) -> None:
         raft.only(pre_votes(candidate, third, *voters), f"{candidate}->{voter} MsgVote {later}", responses)
         grants.append(raft.expect(responses, accepted))
 
-        if leads := find_victory(raft, candidate, grants[-1].term):
+        if leads := situations.find_victory(raft, candidate, grants[-1].term):
             raft.broken(f"{candidate} won term {leads.term} with the votes of 2 of 4 nodes", *grants, leads)
         raft.only()
     raft.kept(f"{candidate} did not win with the votes of 2 of 4 nodes, in two terms", *grants)
