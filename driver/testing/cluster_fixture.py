@@ -290,6 +290,10 @@ class TestCluster:
         with choose_group(group):
             return self.inner.leader()
 
+    def find_busiest_group(self) -> str:
+        """Return the Raft group that ``leader`` means by default. Empty if there is one, or if the adapter decides."""
+        return self.inner.find_busiest_group()
+
     def term(self, *, timeout_s: float = 30.0) -> int:
         """Return the leader's term, or 0 if the system has no terms. If there is no leader, wait for it."""
         return eventually(self.inner.find_leader, "a leader", timeout_s).term

@@ -64,10 +64,15 @@ class World:
     def client(self, node):
         return Client(self, node)
 
-    def find_leader(self):
+    def find_busiest_group(self):
+        return "b"
+
+    def find_leader(self, *, group):
+        assert group == "b"
         return "n1"
 
-    def leader(self):
+    def leader(self, *, group):
+        assert group == "b"
         return "n2" if self.fault == "election" else "n1"
 
     @contextlib.contextmanager
