@@ -621,18 +621,9 @@ class TestRaft(SteeredNetwork):
         # The host stays, so its peers see their connections close, and dial again at once.
         FaultInjector(inner).inject("kill", node, host=False)
         if self.cuts_power:
-            self.cut_disk(node, CutShare(0.0, 0.0))
+            cut_disk(self, node, CutShare(0.0, 0.0))
         inner.start(node)
         return "power cut" if self.cuts_power else "crash"
-
-    def cut_disk(self, node: str, surviving: CutShare) -> int:
-        """Remove the unsynced data of a killed node, and record the loss. Return the number of lost bytes."""
-        inner = self.cluster.inner
-        receipt = inner.disk(node).cut(surviving)
-        power_cut = NodeLostPower(node=node, lost=describe_loss(receipt) or NOTHING_LOST)
-        inner.log.record(power_cut)
-        self._power_cuts.append(power_cut)
-        return sum(file["lost_bytes"] for file in receipt["files"])
 
     def describe_power_cuts(self) -> list[str]:
         """Return lines that say what the disks have lost in this test. Equal losses have one line."""
@@ -668,3 +659,13 @@ def lacks_stores(adapter: object) -> str | None:
 
 def _describe_detour(node: str, served_by: str) -> str:
     return f"the client of {node} sent its request to {served_by}, so {node} was not tested (capability OneNode)"
+
+
+def cut_disk(raft: TestRaft, node: str, surviving: CutShare) -> int:
+    """Remove the unsynced data of a killed node, and record the loss. Return the number of lost bytes."""
+    inner = raft.cluster.inner
+    receipt = inner.disk(node).cut(surviving)
+    power_cut = NodeLostPower(node=node, lost=describe_loss(receipt) or NOTHING_LOST)
+    inner.log.record(power_cut)
+    raft._power_cuts.append(power_cut)
+    return sum(file["lost_bytes"] for file in receipt["files"])

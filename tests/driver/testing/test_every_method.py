@@ -31,7 +31,7 @@ FIXTURES = {
 }
 WITHOUT_HOSTS = {
     "cluster": """acts answering check_holders close followers heal leader make_random receipt restore seed_choices
-        wait_healthy find_leader query term""",
+        wait_healthy find_leader find_busiest_group query term""",
     "members": "roles",
     "monitor": """acts begin close flush give heal held lift lose node notes pause release remove restore resume rules
         stats stop take_acts triggers variables watch windows""",
@@ -40,7 +40,7 @@ WITHOUT_HOSTS = {
     "load": "await_compaction await_recovery check_progress close restore_rules wait",
     "raft": """advance_term allow_all begin broken catch_up close heal_at_end kept list_unread_types need
         need_all_read need_asked new_key now release remove_rules require_awaited settle term_before until wait_held
-        within""",
+        within choose_group_of_keys describe_power_cuts""",
 }
 HOST_PARAMETERS = {"node", "nodes", "host", "hosts", "leader", "follower", "to", "among", "pin", "line", "rule"}
 

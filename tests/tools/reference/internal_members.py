@@ -36,6 +36,6 @@ INTERNAL_MEMBERS = {
     "TestMembers": "__init__",
     "TestMonitor": "__init__ close node begin take_acts kill start stop",
     "TestRaft": "__init__ close heal_at_end list_unread_types need_all_read need_connected need_asked "
-    "cut_disk describe_power_cuts choose_group_of_keys",
+    "describe_power_cuts choose_group_of_keys",
 }
 """By class, the members' names with spaces between them. They are also left out in its subclasses."""

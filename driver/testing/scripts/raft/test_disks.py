@@ -32,7 +32,7 @@ from raftmon.driver.testing.steering.conditions import (
     replication,
     votes,
 )
-from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.fixture import TestRaft, cut_disk
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.setup.disks import disk
 from raftmon.setup.disks.pages import CutShare
@@ -227,7 +227,7 @@ def _tear_append(raft: TestRaft, follower: str) -> tuple[Message, int]:
         raft.until(count_writes, f"{follower} to write an entry")
         _kill(raft, follower)
 
-    lost_bytes = raft.cut_disk(follower, _TORN_PAGES)
+    lost_bytes = cut_disk(raft, follower, _TORN_PAGES)
     inner.start(follower)
     append = raft.expect(f"target {follower} MsgApp size > {len(_TORN_VALUE)}", after=began_ns)
     return append, lost_bytes
