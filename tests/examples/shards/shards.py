@@ -1,9 +1,11 @@
 """examples/my-raft without its bug, and with several Raft groups on the same nodes. A key's CRC chooses its group."""
 
 import argparse
+import http.client
 import http.server
 import json
 import sys
+import threading
 import zlib
 from pathlib import Path
 
@@ -28,7 +30,7 @@ parser.add_argument("--layout", choices=PORTS, default="field", help="where a me
 parser.add_argument("--bug", choices=["stale-read", "early-ack", "vote-any-log", "commit-alone"])
 parser.add_argument("--bug-group", type=int, default=2, help="the only group that has the bug")
 options = parser.parse_args()
-call_plainly = example.call
+caller = threading.local()  # a thread calls one peer, and keeps its connection, which saves most packets
 
 
 def call(peer, path, request):
@@ -39,7 +41,15 @@ def call(peer, path, request):
         request = {"cluster_id": group, **request}
     elif options.layout == "path":
         path = f"/groups/{group}{path}"
-    return call_plainly(f"{options.hosts[receiver - 1]}:{port}", path, request)
+
+    if not hasattr(caller, "connection"):
+        caller.connection = http.client.HTTPConnection(options.hosts[receiver - 1], port, timeout=example.CALL_S)
+    try:
+        caller.connection.request("POST", path, json.dumps(request), {"Content-Type": "application/json"})
+        return json.load(caller.connection.getresponse())
+    except (OSError, ValueError, http.client.HTTPException):
+        caller.connection.close()
+        return None
 
 
 class Group(example.Raft):
@@ -69,6 +79,7 @@ class Group(example.Raft):
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
     wbufsize = -1
 
     def find_group(self, request):
