@@ -31,7 +31,7 @@ _DEFAULT_BEHIND = 100
 
 @dataclass(slots=True)
 class Occasion:
-    """A message, and what the messages so far reveal about the cluster.
+    """A message, and what the messages so far reveal about its Raft group.
 
     - ``link``, ``head``, ``now_ns``: the current message
     - ``changed``: which of ``leader`` and ``term`` changed with it
@@ -258,7 +258,7 @@ class ArmedTrigger:
     reaction_ns: int | None = None
     expired: bool = False
     fired: int = 0
-    holds: bool = False  # for a trigger with a node: whether it held for the last message of this node
+    holds: dict[str, bool] = field(default_factory=dict)  # by Raft group: whether it held for its node's last message
 
     def to_json(self) -> dict[str, Any]:
         """Return the trigger for the control socket. ``state`` is waiting, fired or expired."""
@@ -290,8 +290,8 @@ class ArmedTrigger:
             return False
 
         # A repeating trigger about a node fires only when its condition begins to hold.
-        held_before = self.holds
-        self.holds = happens
+        held_before = self.holds.get(now.head.group)
+        self.holds[now.head.group] = happens
         return happens and not held_before
 
 
@@ -304,7 +304,7 @@ class TriggerWatch:
         self._numbers = itertools.count(1)  # no name is used again, because its former owner may still disarm it
         self._newest: dict[str, NewestLeader] = defaultdict(NewestLeader)  # by Raft group
         self._group = ""  # whose leader counts; empty for any
-        self._occasion = Occasion()
+        self._occasions: dict[str, Occasion] = defaultdict(Occasion)  # by Raft group
 
     @property
     def leader(self) -> str | None:
@@ -331,7 +331,7 @@ class TriggerWatch:
         if not self._waiting:  # the state may be outdated, because no message was read while no trigger waited
             self._newest.clear()
             self._group = ""
-            self._occasion = Occasion()
+            self._occasions.clear()
         name = f"t{next(self._numbers)}"
         armed = self.armed[name] = ArmedTrigger(name, trigger, now_ns, on_fire)
         self._waiting.append(armed)
@@ -363,7 +363,7 @@ class TriggerWatch:
 
     def feed(self, link: Link, head: MessageHead, now_ns: int) -> None:
         """Process the header of a message on a link."""
-        occasion = self._occasion
+        occasion = self._occasions[head.group]
         occasion.link = link
         occasion.head = head
         occasion.now_ns = now_ns
@@ -383,8 +383,8 @@ class TriggerWatch:
                         armed.on_fire(armed)
 
     def _learn(self, link: Link, head: MessageHead, now_ns: int) -> frozenset[str]:
-        """Update the state of the cluster from a message. Return which of ``leader`` and ``term`` changed."""
-        state = self._occasion
+        """Update the state of its Raft group from a message. Return which of ``leader`` and ``term`` changed."""
+        state = self._occasions[head.group]
         changed = set()
         term = head.term or 0
         if term > state.term and head.kind not in ("MsgPreVote", "MsgPreVoteResp"):

@@ -185,6 +185,17 @@ def test_only_a_change_within_one_group_is_a_change_of_the_leader(followed, chan
     assert armed.fired == fires
 
 
+def test_logs_and_terms_are_compared_within_one_group() -> None:
+    def send(group: str, kind: str, **fields: int) -> tuple[int, str, str, MessageHead]:
+        ends = ("n3", "n1") if kind == "MsgAppResp" else ("n1", "n3")
+        return 0, *ends, MessageHead(kind, "spliced", group=group, **fields)
+
+    level = [send("short", "MsgAppResp", term=7, index=5), send("long", "MsgApp", term=9, index=900, entries=1)]
+    assert fired_at("n3 is catching up", *level) is None
+    assert fired_at("n3 is catching up", *level, send("long", "MsgAppResp", term=9, index=5)) == 2
+    assert fired_at("term > 5 nth 3", *level, send("short", "MsgVote", term=8)) == 2
+
+
 def test_the_table_in_the_docs_has_every_trigger_and_no_other() -> None:
     text = (Path(__file__).parents[3] / "docs" / "rules.md").read_text().split("## Triggers\n")[1].split("\n## ")[0]
     table = re.findall(r"^\| `([^`]+)` \| (.+) \|$", text, re.MULTILINE)
