@@ -18,7 +18,7 @@ from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, MIN_SNIFFED, Codec, Pa
 from raftmon.monitor.raft.codecs.own_entries import OwnEntries
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.directory import Directory
-from raftmon.monitor.raft.group_finder import CLUES, GroupFinder
+from raftmon.monitor.raft.group_finder import CLUES, CONNECTION, GroupFinder
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.setup.plugins.raft_wire import ONE_GROUP, PORT
@@ -260,7 +260,7 @@ class Decoder:
             message.extra = message.extra or None
         channel = message.channel
         if channel.system in self._shardable and (channel.server_port or clues) and not message.group:
-            self.groups.add(message, {PORT: str(channel.server_port), **clues})
+            self.groups.add(message, {PORT: str(channel.server_port), CONNECTION: str(channel.stream), **clues})
 
     def _group_of(self, channel: Channel) -> str:
         """Return the group of a channel. Each cluster in a capture is a separate group."""

@@ -25,6 +25,8 @@ CLUES = "clues"
 """The key of ``RaftMessage.extra`` under which a codec passes its clues to the decoder."""
 OWN_FIELD = "field group"
 """The clue of the field that is known to mean the group, whatever its name."""
+CONNECTION = "connection"
+"""The clue of last resort. It can show that there are groups, but names none, because each link has its own values."""
 MAY_BE_GROUP = re.compile(r"(?i)group|shard|partition|region|tablet|cluster|\b(ring|range)")
 
 _OMITTED = "0"  # many encoders leave out a field that is zero
@@ -132,6 +134,12 @@ class _Evidence:
         """Whether each group has one value on all its members. Ports may also depend on the node."""
         return self.is_proven and all(len(rival.followers) > 1 for rival in self.rivals)
 
+    @property
+    def do_leaders_meet(self) -> bool:
+        """Whether the rivals have one leader, or two that hear leaders. A partition may give one group two leaders."""
+        leaders = {rival.reign[0] for rival in self.rivals}
+        return len(leaders) == 1 or leaders <= self._latest.keys()
+
     def find_port_formula(self) -> str:
         """Return the formula that makes the fewest groups of the ports, and keeps those of each node apart."""
         led = [(port, traffic) for port, traffic in self.traffic.items() if traffic.turns]
@@ -228,10 +236,16 @@ class GroupFinder:
         """Leave all rules undecided while the messages of one group look like those of several."""
         # A name such as range_id is reason enough, because idle groups may send no heartbeats.
         has_groups = MAY_BE_GROUP.search(clue) and sum(bool(one.asked) for one in evidence.traffic.values()) > 1
-        if evidence.is_ruled_out or not (evidence.rivals or has_groups):
+        is_in_doubt = bool(evidence.rivals or has_groups) and not evidence.is_ruled_out
+        if is_in_doubt and clue == CONNECTION:
+            has_better_advice = any((group, one) in self._inferences.doubts for one in self._clue_names if one != clue)
+            is_in_doubt = evidence.is_proven and evidence.do_leaders_meet and not has_better_advice
+        if not is_in_doubt:
             self._inferences.withdraw((group, clue))
             return
         setting = " and ".join([*self._chosen, evidence.find_port_formula() if clue == PORT else clue])
         reason = f"the messages seem to be of several Raft groups, which differ by {clue} and cannot be told apart"
         advice = f'add `group = "{setting}"` (or "{ONE_GROUP}" if there is one group)'
+        if clue == CONNECTION:
+            advice = f'let the server send a field "group" (or add `group = "{ONE_GROUP}"` if there is one group)'
         self._inferences.widen_doubt(ALL_RULES, reason, advice, subject=(group, clue))

@@ -125,7 +125,7 @@ class GrpcCalls(Calls):
         super().__init__(out, client, server, joined=joined)
         self.types = _load_message_classes(self.descriptor)
         self.methods: dict[int, str] = {}
-        self.encodings: dict[tuple[int, bool], str] = {}
+        self.headers: dict[tuple[int, bool], dict[str, str]] = {}  # by the stream, and whether of its request
 
     def read(self, call: GrpcMessage, raw: bytes, channel: Channel, first: int, mark: int) -> None:
         """Decode a message and call ``emit(channel, …)``. Raises Malformed if it is not a message of the protocol."""
@@ -181,9 +181,10 @@ class _CallTap(FramedTap):
     def _read(self, message_class: Any, raw: bytes, first: int, mark: int) -> None:
         """Decompress and parse a message, and pass it to the codec with its first and last (``mark``) packet."""
         body = raw[_PREFIX_BYTES:]
+        headers = self._calls.headers.get((self._stream, self._request), {})
         is_compressed = raw[0]
         if is_compressed:
-            if self._calls.encodings.get((self._stream, self._request)) != "gzip":
+            if headers.get("grpc-encoding") != "gzip":
                 raise Malformed("compressed in a way that is not read here")
             body = unpacked(body, self._calls.max_message)
 
@@ -203,7 +204,7 @@ class _Messages(Http2Streams):
         self._taps: dict[int, _CallTap] = {}
 
     def headers(self, stream: int, fields: dict[str, str]) -> None:
-        """Remember the method and the compression of a stream. Each table drops its oldest row when it is full."""
+        """Remember the method and the header fields of a stream. Each table drops its oldest row when it is full."""
         calls = self.calls
         if ":path" in fields and self.request and fields.get(":method") == "POST":
             if len(calls.methods) >= _MAX_STREAMS:
@@ -211,10 +212,9 @@ class _Messages(Http2Streams):
             calls.methods[stream] = fields[":path"]
             self._forget(stream)
 
-        if "grpc-encoding" in fields:
-            if len(calls.encodings) >= _MAX_STREAMS:
-                del calls.encodings[next(iter(calls.encodings))]
-            calls.encodings[stream, self.request] = fields["grpc-encoding"]
+        if len(calls.headers) >= _MAX_STREAMS:
+            del calls.headers[next(iter(calls.headers))]
+        calls.headers[stream, self.request] = fields
 
     def body(self, stream: int, data: bytes, mark: int) -> None:
         if stream in self.calls.methods:
@@ -236,7 +236,7 @@ class _Messages(Http2Streams):
         if not self.request:
             self.calls.methods.pop(stream, None)
             for request in (True, False):
-                self.calls.encodings.pop((stream, request), None)
+                self.calls.headers.pop((stream, request), None)
 
     def _forget(self, stream: int) -> int:
         """Forget a call, and return the size of its unfinished message."""

@@ -7,7 +7,9 @@ import re
 import struct
 import tomllib
 
+import hpack
 import pytest
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 from raftmon.driver.analysis.results.wire import Invariants
 from raftmon.driver.checkers.base import Valid
@@ -15,12 +17,14 @@ from raftmon.driver.histories.history import History
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.view import ACK, SYN
 from raftmon.monitor.raft import group_finder
+from raftmon.monitor.raft.codecs.http2 import PREFACE
 from raftmon.monitor.raft.codecs.table import all_codecs
 from raftmon.monitor.raft.database.query import busiest_group, cluster_now
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.message_sink import MessageRecord
 from raftmon.setup.errors import InputError
 from raftmon.systems import raft_by_names
+from tests.monitor.raft.codecs.test_grpc_calls import frame, grpc
 from tests.monitor.raft.wire import DATA
 
 NODES = (1, 2, 3)
@@ -68,6 +72,78 @@ class Network:
         with contextlib.closing(open_store(self.path)) as wire:
             leaders = {group: state["leader"] for group, state in cluster_now(wire).items()}
             return Invariants(wire).check(History([])), leaders
+
+
+class LastingNetwork(Network):
+    """Records JSON lines. ``layout`` returns which ``connection`` of its link a call takes, and its ``greeting``."""
+
+    def __init__(self, *arguments, **settings):
+        super().__init__(*arguments, **settings)
+        self.connections = {}
+        self.seqs = {}
+
+    def write(self, ends, payload):
+        seq = self.seqs.get(ends, 1)
+        self.send(ends, ACK, seq, payload)
+        self.seqs[ends] = seq + len(payload)
+
+    def connect(self, sender, receiver, number, greeting):
+        if (sender, receiver, number) not in self.connections:
+            ends = self.connections[sender, receiver, number] = (sender, next(self.client_ports)), (receiver, 8000)
+            self.send(ends, SYN, 0)
+            self.send(ends[::-1], SYN | ACK, 0)
+            self.write(ends, greeting)
+        return self.connections[sender, receiver, number]
+
+    def post(self, sender, receiver, group, call, request, response):
+        route = self.layout(sender, receiver, group, call)
+        greeting = json.dumps(route["greeting"]).encode() if "greeting" in route else b""
+        ends = self.connect(sender, receiver, route["connection"], greeting)
+        self.write(ends, json.dumps(request | route.get("fields", {})).encode() + b"\n")
+        if response:
+            self.write(ends[::-1], json.dumps(response).encode() + b"\n")
+
+
+class GrpcNetwork(LastingNetwork):
+    """Records gRPC on one connection per link. ``layout`` returns the metadata."""
+
+    def __init__(self, folder, layout):
+        files = descriptor_pb2.FileDescriptorSet()
+        file = files.file.add(name="toy.proto", package="toy", syntax="proto3")
+        types = {
+            "Entry": "term command",
+            "vote": "term candidateId lastLogIndex lastLogTerm",
+            "voteReply": "term voteGranted",
+            "append": "term prevLogIndex prevLogTerm entries leaderCommit",
+            "appendReply": "term success matchIndex",
+        }
+        special = {
+            "command": {"type": "TYPE_STRING"},
+            "voteGranted": {"type": "TYPE_BOOL"},
+            "success": {"type": "TYPE_BOOL"},
+            "entries": {"type": "TYPE_MESSAGE", "type_name": ".toy.Entry", "label": "LABEL_REPEATED"},
+        }
+        for name, fields in types.items():
+            message = file.message_type.add(name=name)
+            for number, field in enumerate(fields.split(), 1):
+                message.field.add(name=field, number=number, **special.get(field, {"type": "TYPE_UINT64"}))
+        service = file.service.add(name="Raft")
+        for call in ("vote", "append"):
+            service.method.add(name=call, input_type=f".toy.{call}", output_type=f".toy.{call}Reply")
+        self.pool = descriptor_pool.DescriptorPool()
+        self.pool.Add(file)
+        self.streams = itertools.count(1, 2)
+        super().__init__(folder, layout, descriptor=files.SerializeToString())
+
+    def post(self, sender, receiver, group, call, request, response):
+        ends = self.connect(sender, receiver, 0, PREFACE)
+        stream = next(self.streams)
+        head = {":method": "POST", ":path": f"/toy.Raft/{call}", **self.layout(sender, receiver, group, call)}
+        parts = (ends, head, call, request), (ends[::-1], {":status": "200"}, f"{call}Reply", response)
+        for direction, fields, name, content in parts:
+            message = message_factory.GetMessageClass(self.pool.FindMessageTypeByName(f"toy.{name}"))(**content)
+            headers = frame(1, 4, stream, hpack.Encoder().encode(fields))
+            self.write(direction, headers + frame(0, 1, stream, grpc(message)))
 
 
 class Group:
@@ -218,6 +294,71 @@ def test_ports_that_depend_on_the_node_too_get_advice_that_works(tmp_path, node_
     play(network, leaders)
     result, found = network.judge()
     assert (result.valid, len(found)) == (Valid.YES, 3), result.sentence
+
+
+@pytest.mark.parametrize("leaders", [(1, 2, 3), (1, 1, 1)])
+@pytest.mark.parametrize(
+    ("create", "layout", "clue"),
+    [
+        (GrpcNetwork, lambda _s, _r, group, _call: {"x-log": str(group)}, "header x-log"),
+        (
+            LastingNetwork,
+            lambda s, _r, group, _c: {"connection": group, "greeting": {"from": s, "ns": group}},
+            "field ns",
+        ),
+    ],
+)
+def test_metadata_and_greetings_name_groups(tmp_path, create, layout, clue, leaders):
+    network = create(tmp_path, layout)
+    groups = play(network, leaders)
+    result, found = network.judge()
+    assert (result.valid, result.details["unchecked"]) == (Valid.YES, []), result.sentence
+    assert found == {str(group.number): f"n{group.leader}" for group in groups}
+    assert f"groups: by {clue}" in result.details["inferred"]
+
+
+@pytest.mark.parametrize("is_one_way", [False, True])
+@pytest.mark.parametrize("leaders", [(1, 2, 3), (1, 1, 1), (1, 1, 2), (1, 2)])
+def test_groups_that_only_have_their_own_connections_are_doubted(tmp_path, leaders, is_one_way):
+    network = LastingNetwork(tmp_path, lambda _s, _r, group, _call: {"connection": group}, is_one_way=is_one_way)
+    play(network, leaders)
+    result, _ = network.judge()
+    assert result.valid is Valid.UNKNOWN, result.sentence
+    assert 'let the server send a field "group"' in result.sentence
+
+    def layout(_sender, _receiver, group, _call):
+        return {"connection": group, "fields": {"group": group}}
+
+    network = LastingNetwork(tmp_path, layout, is_one_way=is_one_way)
+    play(network, leaders)
+    result, found = network.judge()
+    assert (result.valid, len(found)) == (Valid.YES, len(leaders)), result.sentence
+
+
+@pytest.mark.parametrize("has_bug", [False, True])
+@pytest.mark.parametrize("size", [1, 2, 3, 5])
+def test_a_pool_of_connections_is_one_group(tmp_path, size, has_bug):
+    turns = itertools.count()
+    network = LastingNetwork(tmp_path, lambda s, *_: {"connection": next(turns) % size, "greeting": {"hello": s}})
+    (group,) = play(network, [1])
+    if has_bug:
+        group.elect(3, is_new_term=False)
+        for group.leader in (2, 3) * 8:
+            group.append()
+    result, leaders = network.judge()
+    assert (result.valid, list(leaders)) == (Valid.NO if has_bug else Valid.YES, [""]), result.sentence
+
+
+def test_two_first_leaders_that_share_a_follower_in_a_partition_are_one_group(tmp_path):
+    class Bridge(LastingNetwork):
+        def call(self, sender, receiver, *rest):
+            if 2 in (sender, receiver):
+                super().call(sender, receiver, *rest)
+
+    network = Bridge(tmp_path, lambda *_: {"connection": 0})
+    play(network, (1, 3))
+    result, _ = network.judge()
+    assert result.valid is Valid.NO, result.sentence
 
 
 def test_groups_that_appear_too_late_to_be_renamed_are_doubted(tmp_path, monkeypatch):

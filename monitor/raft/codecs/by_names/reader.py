@@ -164,9 +164,9 @@ class NamedReader:
         if stated in labels[1:] and not (envelope.label and not envelope.answers):
             labels.insert(0, str(stated))  # it counts before the names of nested objects
         wrapper = next((key for key in body if len(body) == 1 and key in labels and not names.is_envelope(key)), "")
-        clues = envelope.clues | _list_clues(content, common, self._vocabulary)
+        envelope.clues.update(_list_clues(content, common, self._vocabulary))
         label = self._vocabulary.choose_label(labels, stated)
-        return _Message(envelope, content, common, labels, label, wrapper, clues)
+        return _Message(envelope, content, common, labels, label, wrapper, envelope.clues)
 
     def _find_own_group(self, message: _Message) -> str:
         """Return the group of a response, or an empty text if it may leave that to its request."""

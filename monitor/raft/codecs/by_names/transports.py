@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 from typing import Any
 from urllib.parse import parse_qsl
 
@@ -30,8 +30,9 @@ RESULTS = "results"
 """The channel of the results of calls. A node creates them while it is connected, so they show its current term."""
 
 _FIRST_ERROR_STATUS = 300
-_USUAL_HEADERS = ("host", "user-agent", "content-length", "content-type", "accept-encoding", "authorization")
+_USUAL_HEADER = re.compile(r":.*|grpc-.*|te|host|user-agent|content-(length|type)|accept-encoding|authorization")
 _WORD = re.compile(rb'"?([\w-]{1,40})"?')
+_Headers = Iterable[tuple[str, str]]  # gRPC calls them metadata
 
 
 class _NamedMessages:
@@ -42,7 +43,7 @@ class _NamedMessages:
     reader: NamedReader
     out: Output
 
-    def _wrap(self, channel: Channel, label: str, call: Hashable, *, answers: bool) -> Envelope:
+    def _wrap(self, channel: Channel, label: str, call: Hashable, *, answers: bool, headers: _Headers = ()) -> Envelope:
         """Return what the transport knows about a message. ``answers`` is whether the server's side sent it."""
         if answers and self.transport in (GRPC, NET_RPC, HTTP):
             channel.name = RESULTS
@@ -53,14 +54,16 @@ class _NamedMessages:
         if not answers:
             parts = filter(None, label.split("/") if "/" in label else label.split("."))
             clues.update((f"path {place}", part) for place, part in enumerate(parts, 1))
+            clues.update((f"header {name}", value) for name, value in headers if not _USUAL_HEADER.fullmatch(name))
         return Envelope(self.transport, label, (source, target), call, answers, typed=has_all_fields, clues=clues)
 
-    def _pass_on(self, envelope: Envelope, content: object, channel: Channel, *position: Any) -> None:
-        """``position`` is the message's bytes, its first packet and its last packet."""
+    def _pass_on(self, envelope: Envelope, content: object, channel: Channel, *position: Any) -> bool:
+        """Return whether the message is one of Raft. ``position`` is its bytes, first packet and last packet."""
         reading = self.reader.read(envelope, content)
         if reading is not None:
             reading.fields.setdefault("extra", {})[CLUES] = reading.clues
             self.out.message(made_message(self.out, channel, reading.kind, *position, **reading.fields))
+        return reading is not None
 
 
 class NamedGrpc(_NamedMessages, GrpcCalls):
@@ -69,7 +72,9 @@ class NamedGrpc(_NamedMessages, GrpcCalls):
     transport = GRPC
 
     def read(self, call: GrpcMessage, raw: bytes, channel: Channel, first: int, mark: int) -> None:
-        envelope = self._wrap(channel, call.method, (self.requests.stream, call.stream), answers=not call.request)
+        identity = (self.requests.stream, call.stream)
+        metadata = self.headers.get((call.stream, call.request), {})
+        envelope = self._wrap(channel, call.method, identity, answers=not call.request, headers=metadata.items())
         self._pass_on(envelope, _convert_protobuf(call.message), channel, raw, first, mark)
 
     def skip(self, method: str) -> None:
@@ -118,19 +123,17 @@ class NamedHttp(_NamedMessages, HttpCalls):
             body = unpacked(body, self.max_message)
         content = _parse_body(body)
 
-        path = ""
-        clues = {}
+        path = query = ""
         if isinstance(head, Request):
             self._calls += 1
             path, _, query = head.path.partition("?")
             content = content if content and isinstance(content, dict | list) else dict(parse_qsl(query))
-            clues = {f"parameter {name}": value for name, value in parse_qsl(query)}
-            clues |= {f"header {name}": value for name, value in head.headers.items() if name not in _USUAL_HEADERS}
         elif head.status >= _FIRST_ERROR_STATUS and b"term" not in body.lower():
             return  # an error page, not a refusal of Raft
 
-        envelope = self._wrap(channel, path, (self.requests.stream, self._calls), answers=isinstance(head, Response))
-        envelope.clues.update(clues)
+        identity = (self.requests.stream, self._calls)
+        envelope = self._wrap(channel, path, identity, answers=isinstance(head, Response), headers=head.headers.items())
+        envelope.clues.update((f"parameter {name}", value) for name, value in parse_qsl(query))
         self._pass_on(envelope, content, channel, body, first, mark)
 
 
@@ -159,10 +162,15 @@ class NamedNetRpc(_NamedMessages, NetRpcTap):
 
 
 class _NamedJson(_NamedMessages, CodecTap):
+    _greeting: dict[str, str] | None = None  # the clues of this side's first object, if that is not one of Raft
+
     def read(self, content: Any, raw: bytes, first: int, mark: int) -> None:
         opener = self if self.dials else self.peer
         envelope = self._wrap(self.channel, "", opener.channel.stream, answers=not self.dials)
-        self._pass_on(envelope, content, self.channel, raw, first, mark)
+        envelope.clues.update(self._greeting or {})
+        is_of_raft = self._pass_on(envelope, content, self.channel, raw, first, mark)
+        if self._greeting is None:
+            self._greeting = {} if is_of_raft else envelope.clues
 
 
 class NamedLines(_NamedJson, JsonStreamTap):
