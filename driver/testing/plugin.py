@@ -120,16 +120,20 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
     except BaseException as error:
         if unentered := UNENTERED.describe_forgotten():  # the likely cause
             error.add_note(unentered)
-        _quote_power_cuts(item, error)
+        _add_circumstances(item, error)
         raise
     return result
 
 
-def _quote_power_cuts(item: pytest.Item, error: BaseException) -> None:
-    """Add what the disks lost to a broken rule. An author who sees an fsync in the code would suspect raftmon."""
+def _add_circumstances(item: pytest.Item, error: BaseException) -> None:
+    """Add to a broken rule its Raft group if there are several, and what the disks lost.
+
+    An author who sees an fsync in the code would otherwise suspect raftmon.
+    """
     raft = getattr(item, "funcargs", {}).get("_steering")
     if raft is not None and isinstance(error, RuleBroken | BadVerdict):
-        error.args = ("\n".join([str(error), *raft.describe_power_cuts()]),)
+        group = f"group {raft.group}: " if raft.cluster.inner.find_busiest_group() else ""
+        error.args = ("\n".join([f"{group}{error}", *raft.describe_power_cuts()]),)
 
 
 def _conclude(item: pytest.Item) -> None:

@@ -48,3 +48,10 @@ def test_a_directed_test_does_not_apply_to_keys_in_several_groups(tmp_path):
     ended = raftmon("test", "raft", "--system", SYSTEM, "-k", "no_vote_for_longer_older_log", cwd=tmp_path)
     assert "not applicable" in ended.stdout, ended.stdout + ended.stderr
     assert "the keys are spread over 3 Raft groups" in " ".join(ended.stdout.split())
+
+
+def test_a_broken_rule_names_the_group_of_the_keys(tmp_path):
+    flags = ("--server-flag=--key-group=2", "--server-flag=--bug=vote-any-log")
+    ended = raftmon("test", "raft", "--system", SYSTEM, *flags, "-k", "no_vote_for_longer_older_log", cwd=tmp_path)
+    assert ended.returncode == 1, ended.stdout + ended.stderr
+    assert "broken group 2: " in " ".join(ended.stdout.split())

@@ -69,6 +69,7 @@ LONG = (
     # CI tries the sharded server with its other layouts.
     "tests/examples/test_shards.py::test_a_bug_in_one_group_is_named_with_that_group[field",
     "tests/examples/test_shards.py::test_a_bug_in_one_group_is_named_with_that_group[path",
+    "tests/examples/test_shards.py::test_a_broken_rule_names_the_group_of_the_keys",
     # CI installs and runs raftmon without root in `make test-as-user`.
     "tests/setup/test_unprivileged.py",
 )
