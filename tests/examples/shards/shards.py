@@ -12,6 +12,12 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).parents[3] / "examples" / "my-raft"))
 import server as example
 
+# Each group has its own elections and heartbeats. At the example's pace they can outrun a monitor that lacks CPU time.
+example.ELECTION_S = (1.0, 2.0)
+example.HEARTBEAT_S = 0.25
+example.TICK_S = 0.05
+example.CALL_S = 2.0
+
 CLIENT_PORT = 8000
 PORTS = {
     "field": lambda sender, receiver, group: CLIENT_PORT,
