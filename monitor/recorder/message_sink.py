@@ -220,7 +220,9 @@ class MessageRecord:
 
     def _store_violations(self, violations: Iterable[Violation]) -> None:
         for violation in violations:
-            self.store.add_violation(violation, names_group=len(self.checks.tracker.groups) > 1)
+            # When the first messages are checked again, the tracker has not met the other groups yet.
+            has_groups = len(self.checks.tracker.groups) > 1 or self._groups.revision > 0
+            self.store.add_violation(violation, names_group=has_groups)
 
     def _withdraw_doubted(self) -> None:
         """Remove the violations of rules that rely on something which the codec does not understand."""

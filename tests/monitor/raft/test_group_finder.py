@@ -221,9 +221,9 @@ def test_groups_are_told_apart_from_their_first_message(tmp_path, clue, leaders,
 def test_a_violation_before_the_groups_are_known_is_kept_and_names_its_group(tmp_path):
     network = Network(tmp_path, SHARDED["port"][0])
     groups = [Group(network, 0), Group(network, 1)]
-    for group in groups:
-        group.elect(1)
+    groups[1].elect(1)
     groups[1].elect(2, is_new_term=False)
+    groups[0].elect(1)  # its first message comes after the violation
     for group in groups * 8:
         group.append()
     result, _ = network.judge()
