@@ -252,8 +252,9 @@ class DescribedClient:
         """Return the first response that is not a refusal. The client's own node is always asked first."""
         deadline_s = time.monotonic() + self._timeout_s
         # Own node, last leader, then the others. Their random order keeps a paused node from blocking every client.
+        # The node at which the last request failed comes last: a leader that is cut off would let each one time out.
         candidates = secrets.SystemRandom().sample(list(self._members), len(self._members))
-        candidates.sort(key=lambda node: (node != self._node, node != self._leader))
+        candidates.sort(key=lambda node: (node != self._node, node != self._leader, node.name == self.served_by))
         self._leader = None
         refusals: dict[str, str] = {}  # by the text of the response
 

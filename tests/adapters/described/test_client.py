@@ -93,6 +93,16 @@ def test_a_refused_write_reaches_the_leader_once(answering, refusal):
     assert client.served_by == "n3"
 
 
+def test_a_deposed_leader_that_failed_a_request_is_asked_last(answering):
+    for _ in range(20):  # the order of the other nodes is random
+        client, (_, deposed, leader) = answering((503, "not leader"), (504, "timeout"), (200, mark_value("k", 1)))
+        for _ in range(2):
+            with contextlib.suppress(Definite):
+                client.read("k")
+        assert leader
+        assert len(deposed) <= 1
+
+
 @pytest.mark.parametrize("response", [(500, "oops"), (200, '{"success": false}'), (303, "/done")])
 def test_a_write_with_an_unknown_outcome_is_not_repeated(answering, response):
     client, requests = answering(response, (200, ""))
