@@ -75,6 +75,7 @@ class _SkimmedHead(MessageHead):
         self.term = term
         self.log_term = log_term
         self.index = index
+        self.group = ""  # etcd has one group, and every message is asked for it
         self._frame = frame
         self._decoded: MessageHead | None = None
 
