@@ -17,7 +17,7 @@ from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult
 from raftmon.driver.trials.pool import WorkerPool
 from raftmon.driver.trials.worker import Say
 from raftmon.setup.errors import RaftmonError, is_full
-from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.util.secret_variables import redact
 
 _POLL_S = 1.0
 _MOST_LANES = 4096
@@ -191,7 +191,7 @@ class DaskLanes(Lanes):
         except CancelledError:
             raise
         except Exception as error:  # another machine may fail in any way
-            message = f"seed {seed}: {with_place(error)}"
+            message = f"seed {seed}: {type(error).__name__}: {redact(str(error))}"
             self._errors.append(RaftmonError(message))
             self._say(message)
             return None

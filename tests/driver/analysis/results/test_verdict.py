@@ -65,7 +65,7 @@ def test_faults_have_the_newest_terms_of_their_beginning_and_their_end():
 
 def test_an_election_after_a_pause_of_the_rules_is_not_told_with_their_cut():
     leaders = [SimpleNamespace(term=2, latest_ns=10 * MS), SimpleNamespace(term=3, latest_ns=50 * MS)]
-    raft = SimpleNamespace(leaders=leaders, find_newest_term=lambda _: 0, find_possible_term=lambda _: 0)
+    raft = SimpleNamespace(group="", leaders=leaders, find_newest_term=lambda _: 0, find_possible_term=lambda _: 0)
     cut = {"name": "cut", "did": "cut", "start_ns": 20 * MS, "stop_ns": 60 * MS}
     for stop_ns, terms in ((30 * MS, [2, 2]), (60 * MS, [2, 3])):
         (row,) = with_terms([cut], raft, 60 * MS, [ActedFault("cut", 20 * MS, stop_ns, "cut")])
