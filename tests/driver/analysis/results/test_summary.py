@@ -61,6 +61,16 @@ def test_a_valid_run_fits_on_one_screen_and_ends_with_the_report_and_one_command
         assert word not in text
 
 
+@pytest.mark.parametrize("unseen", [0, 26])
+def test_writes_that_the_log_could_not_show_need_no_verbose_summary(unseen):
+    checkers = {result.checker: result.as_json() for result in HEALTHY}
+    checkers["wire"]["details"] = {"entries": 65, "unseen": unseen}
+
+    text = shown({**VALID, "checkers": checkers}, width=200)
+
+    assert ("26 writes not compared" in text) == bool(unseen)
+
+
 def test_the_box_of_a_default_run_leaves_room_for_the_prompt_on_a_terminal_of_24_rows():
     availability = measure(lambda node, at_s: node == "n3" and 2 <= at_s < 5)
     results = {
