@@ -113,7 +113,7 @@ def test_own_clients_reconnect_after_a_power_cut_and_a_program_beside_them_gets_
             cluster.wait_healthy()
             assert [client.read("a") for client in clients] == [None] * 4
     os.kill(program.pids[0], signal.SIGUSR1)
-    eventually(lambda: not program.alive, "the program's end")
+    assert program.wait() == 0  # unlike the end of the process, this includes the saving of its output
     assert program.output().split()[-2:] == ["silent", "reset"]
 
 
