@@ -10,6 +10,7 @@ from pathlib import Path
 import orjson
 
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.util.secret_variables import redact
 
 _OUTCOMES = {True: "ok", False: "failed", None: "not applicable"}
 
@@ -22,6 +23,10 @@ class CheckResult:
     promise: str
     kept: bool | None
     sentence: str = ""
+
+    def __post_init__(self) -> None:
+        # Many checks quote a client's error, which may have a secret, or be a whole page of HTML.
+        object.__setattr__(self, "sentence", " ".join(redact(self.sentence).splitlines()))
 
     def __str__(self) -> str:
         word = {True: "kept   ", False: "BROKEN ", None: "skipped"}[self.kept]

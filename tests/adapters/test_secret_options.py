@@ -13,6 +13,7 @@ from urllib.parse import quote, quote_plus
 import pytest
 
 from raftmon.adapters import secret_options
+from raftmon.adapters.contract_results import CheckResult
 from raftmon.adapters.hooks import record_options
 from raftmon.adapters.registry import hide_in_command, system
 from raftmon.adapters.secret_options import hide_secrets, reveal_secrets
@@ -202,3 +203,9 @@ def test_a_printed_command_lacks_the_arguments_of_a_program_only_with_a_secret(m
     assert format_command(*words) == "run --client 'app x' '--client=other y'"
     monkeypatch.setenv("RAFTMON_PASSWORD", "MARKER")
     assert format_command(*words) == "run --client 'app ARGUMENTS' '--client=other ARGUMENTS'"
+
+
+def test_a_broken_promise_quotes_an_error_in_one_line_and_without_its_secret(monkeypatch):
+    monkeypatch.setenv("RAFTMON_PASSWORD", "MARKER")
+    result = CheckResult("moves", "The leader hands over.", False, "no write was served: 502\nhttp://n1/?p=MARKER")
+    assert result.sentence == "no write was served: 502 http://n1/?p=$RAFTMON_PASSWORD"
