@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members, Native
 from raftmon.driver.analysis.results.statistics import outages
-from raftmon.driver.analysis.results.verdict import check_history, judged
+from raftmon.driver.analysis.results.verdict import check_history, run_checkers
 from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.readers.formats import read_history
@@ -166,7 +166,7 @@ class Stage:
         workload = whole_path(workload or self.scenario.workload, self._scenario_folder)
         faults = with_whole_paths(faults, self._scenario_folder)
         with self.clients.working(workload, **{"at_least": 0, **options}):
-            records = FaultWorkers.played(self.inner, faults, seconds, seed or self._seed)
+            records = FaultWorkers.run_schedule(self.inner, faults, seconds, seed or self._seed)
         return [record.effect.sentence for record in records if record.effect is not None]
 
     def read_back(self, workload: str | None = None) -> None:
@@ -184,7 +184,7 @@ class Stage:
 
         history = read_history(folder.path)
         name = workload or self.scenario.workload
-        results = judged(folder, history, name, topology.node_names(), trusted=True, live=True)
+        results = run_checkers(folder, history, name, topology.node_names(), trusted=True, live=True)
         for result in results:
             is_selected = not checkers or result.checker in checkers
             if is_selected and result.valid is Valid.NO:

@@ -66,7 +66,7 @@ def reach_of(counters: Mapping[str, Any], links: Collection[Link] | None = None)
     return Reach(*(sum(int(row.get(counter.name, 0)) for row in rows) for counter in fields(Reach)))
 
 
-def unread_words(reach: Reach) -> str:
+def describe_unread_packets(reach: Reach) -> str:
     """Describe what passed unread, as part of a sentence. Empty if nothing did."""
     if reach.blind:
         return f"0 messages read in {_format_size(reach.unread_bytes + reach.foreign_bytes)} between nodes"
@@ -83,7 +83,7 @@ def what_rules_missed(counters: Mapping[str, Any]) -> list[str]:
     warnings = []
     reach = reach_of(counters)
     if reach.short:
-        warnings.append(f"message rules missed some traffic: {unread_words(reach)}")
+        warnings.append(f"message rules missed some traffic: {describe_unread_packets(reach)}")
 
     messages = counters.get("messages") or {}
     undelivered = int(messages.get("undeliverable") or 0) + int(messages.get("failed") or 0)

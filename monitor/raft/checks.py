@@ -22,7 +22,7 @@ from raftmon.setup.speedups.loader import fastest
 _MIN_REPORTED_S = 0.1
 
 
-def said_of_rules_not_asked(found: Mapping[str, Any], first_ns: int) -> str:
+def describe_unchecked_rules(found: Mapping[str, Any], first_ns: int) -> str:
     """Say how many rules went unchecked, and why. ``found`` is ``not_asked``, ``first_ns`` the first message's time."""
     seconds = max(0, found["since_ns"] - first_ns) / 1e9
     until = f"only checked in the first {seconds:.1f} s" if seconds >= _MIN_REPORTED_S else "not checked"

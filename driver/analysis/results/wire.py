@@ -33,7 +33,12 @@ from raftmon.driver.workloads.registry import parameters_of
 from raftmon.driver.workloads.registry import workload as make_workload
 from raftmon.driver.workloads.values import UniformWorkload
 from raftmon.monitor.fidelity import has_gaps
-from raftmon.monitor.raft.checks import count_occasions, describe_coverage, list_never_at_stake, said_of_rules_not_asked
+from raftmon.monitor.raft.checks import (
+    count_occasions,
+    describe_coverage,
+    describe_unchecked_rules,
+    list_never_at_stake,
+)
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
 from raftmon.monitor.raft.database.contents import (
@@ -382,7 +387,7 @@ def rules_not_asked(connection: sqlite3.Connection) -> str:
     not_asked = (meta.get("conformance") or {}).get("not_asked")
     if not not_asked:
         return ""
-    return said_of_rules_not_asked(not_asked, first_time(connection))
+    return describe_unchecked_rules(not_asked, first_time(connection))
 
 
 def _deviations(connection: sqlite3.Connection) -> list[str]:

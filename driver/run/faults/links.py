@@ -28,7 +28,7 @@ from raftmon.driver.run.faults.base import (
     select,
 )
 from raftmon.driver.storage.stored_results import CutRow
-from raftmon.monitor.message_rules.reach import Reach, unread_words
+from raftmon.monitor.message_rules.reach import Reach, describe_unread_packets
 from raftmon.monitor.raft.message import KINDS, PAPER_NAMES, kinds_named
 from raftmon.monitor.rules.actions.kinds import Loss
 from raftmon.monitor.rules.language import ruleset_from_items
@@ -458,12 +458,12 @@ class MessageFault(BadLinks):
         receipt = of_rules(target, self._rules_name or "", _MESSAGE_OUTCOMES[self._action], "messages of that kind")
 
         if reach.blind:  # traffic passed, and no message could be read
-            return Receipt("mismatch", f"{unread_words(reach)} while it was active, so it could act on none")
+            return Receipt("mismatch", f"{describe_unread_packets(reach)} while it was active, so it could act on none")
         if reach.short:  # too many messages passed unread
             counts = f"{reach.read:,} of at least {reach.read + reach.unread:,} messages"
             return Receipt("mismatch", f"it could act on {counts}, and the others passed: {receipt.sentence}")
         if reach.unread:
-            return Receipt(receipt.verdict, f"{receipt.sentence}; {unread_words(reach)}")
+            return Receipt(receipt.verdict, f"{receipt.sentence}; {describe_unread_packets(reach)}")
         if receipt.verdict == "inconclusive" and reach.read:
             return Receipt("inconclusive", f"none of the {reach.read:,} messages that passed is of that kind")
         return receipt

@@ -15,7 +15,7 @@ from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.anomalies.explain import tampered
 from raftmon.driver.analysis.results.recovery import exceeds_promises, recovery_result
 from raftmon.driver.analysis.results.results import FinalReads, RunFacts
-from raftmon.driver.analysis.results.verdict import judged
+from raftmon.driver.analysis.results.verdict import run_checkers
 from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.readers.formats import read_history
@@ -164,7 +164,7 @@ class FaultExecutor:
         # A trial's folder has no config.json, which would have the promises.
         history.meta.config = {**history.meta.config, "promises": dict(hooks(self._cluster.adapter).promises)}
         nodes = self._cluster.topology.node_names()
-        return judged(folder, history, self._plan.config.workload, nodes, trusted=True)
+        return run_checkers(folder, history, self._plan.config.workload, nodes, trusted=True)
 
     def _run_clients(
         self, folder: RunFolder, config: RunConfig, faults: list[PlannedFault], number: int

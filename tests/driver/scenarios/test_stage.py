@@ -24,7 +24,7 @@ def test_the_number_of_clients_reaches_the_clients(monkeypatch: pytest.MonkeyPat
         given.extend((positional, options))
         yield
 
-    monkeypatch.setattr(stage.FaultWorkers, "played", lambda *_: [])
+    monkeypatch.setattr(stage.FaultWorkers, "run_schedule", lambda *_: [])
     made = SimpleNamespace(inner=None, clients=SimpleNamespace(working=working), _scenario_folder=None, _seed="1")
     assert Stage.work_under(made, "none", 0.01, "register", "seed", clients=2, keys=5) == []  # type: ignore[arg-type]
     assert given == [("register",), {"at_least": 0, "clients": 2, "keys": 5}]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.monitor.message_rules.reach import Reach, reach_of, unread_words, what_rules_missed
+from raftmon.monitor.message_rules.reach import Reach, describe_unread_packets, reach_of, what_rules_missed
 from raftmon.setup.topology import Link
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import append_entries, chunk, entry, frame, full, put, raftpb
@@ -84,8 +84,8 @@ def test_rules_may_miss_a_twentieth_of_the_messages_or_a_greeting(reach, is_shor
     ("size", "text"), [(999, "999 B"), (1000, "1 kB"), (12_340, "12.3 kB"), (10**6, "1 MB"), (2 * 10**9, "2,000 MB")]
 )
 def test_unread_bytes_are_shown_in_a_fitting_unit(size, text):
-    assert unread_words(Reach(7, 2, size)) == f"2 packets ({text}) passed unread, and 7 messages were read"
-    assert unread_words(Reach(7, foreign_bytes=size)) == ""
+    assert describe_unread_packets(Reach(7, 2, size)) == f"2 packets ({text}) passed unread, and 7 messages were read"
+    assert describe_unread_packets(Reach(7, foreign_bytes=size)) == ""
 
 
 def test_counters_are_summed_over_the_chosen_links_and_compared_with_earlier_ones():

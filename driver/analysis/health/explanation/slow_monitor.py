@@ -1,4 +1,4 @@
-"""Replaces the troubles that an overloaded monitor produced by one that names it."""
+"""Reports an overloaded monitor once, instead of blaming each healthy member that it makes look slow."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ def blame_slow_monitor(traffic: PeerTraffic, troubles: list[Trouble]) -> list[Tr
     if overload is None:
         return troubles
     period = traffic.to_period(overload.start_ns, overload.stop_ns).widen(STALL_S)
-    explained = [each for each in troubles if _is_explained(traffic, each, period, overload.longest_wait_s)]
+    explained = [trouble for trouble in troubles if _is_explained(traffic, trouble, period, overload.longest_wait_s)]
     if not explained:
         return troubles
 
     of_monitor = Trouble(
         causes=(Cause.SLOW_MONITOR,),
-        members=tuple(dict.fromkeys(member for each in explained for member in (*each.members, *each.peers))),
-        period=functools.reduce(Interval.join, (each.period for each in explained)).clip(period),
-        symptom=max(explained, key=lambda each: each.period.overlap_s(period)).symptom,
+        members=tuple(dict.fromkeys(member for trouble in explained for member in (*trouble.members, *trouble.peers))),
+        period=functools.reduce(Interval.join, (trouble.period for trouble in explained)).clip(period),
+        symptom=max(explained, key=lambda trouble: trouble.period.overlap_s(period)).symptom,
         origin=TroubleOrigin.MONITOR,
     )
-    return [of_monitor, *(each for each in troubles if each not in explained)]
+    return [of_monitor, *(trouble for trouble in troubles if trouble not in explained)]
 
 
 def _is_explained(traffic: PeerTraffic, trouble: Trouble, overloaded: Interval, longest_wait_s: float) -> bool:

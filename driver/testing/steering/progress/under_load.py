@@ -1,4 +1,4 @@
-"""Decides when the oracle of progress counts in a test with faults under load."""
+"""Enables the liveness check of a test under load only while a majority is running and connected."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from rich.console import Console
 from raftmon.driver.analysis.results.client_load import describe_unsent
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.results.verdict import unread_words
+from raftmon.driver.analysis.results.verdict import describe_undecoded_traffic
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.monitor.fidelity import disturbances
 from tests.driver.analysis.results.test_conclusions import HEALTHY, measure
@@ -262,14 +262,14 @@ def counters(size=436_000, **messages):
     ],
 )
 def test_silence_on_the_wire_is_said(found, system, words):
-    (said,) = unread_words(found, {"system": system})
+    (said,) = describe_undecoded_traffic(found, {"system": system})
     assert words in said
 
 
 def test_nothing_is_said_where_all_was_read_or_nothing_passed():
-    assert unread_words(counters(messages=900), {"system": "etcd"}) == []
-    assert unread_words(counters(size=0), {"system": "x.py"}) == []
-    assert unread_words(None, {"system": "etcd"}) == []
+    assert describe_undecoded_traffic(counters(messages=900), {"system": "etcd"}) == []
+    assert describe_undecoded_traffic(counters(size=0), {"system": "x.py"}) == []
+    assert describe_undecoded_traffic(None, {"system": "etcd"}) == []
 
 
 def test_a_rule_of_a_part_of_the_run_is_told_once_and_among_the_faults():

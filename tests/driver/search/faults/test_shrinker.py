@@ -152,7 +152,7 @@ def test_a_scenario_of_a_users_files_plays_from_any_folder(tmp_path: Path, monke
     assert (scenario.client_hosts, scenario.start_timeout_s) == (2, 90.0)
     assert loaded.server(loaded.affected) is None, "its adapter is given no option 'server'"
     played = []
-    monkeypatch.setattr(stages.FaultWorkers, "played", lambda _cluster, faults, *_: played.append(faults) or [])
+    monkeypatch.setattr(stages.FaultWorkers, "run_schedule", lambda _cluster, faults, *_: played.append(faults) or [])
     clients = SimpleNamespace(working=lambda *_, **_options: contextlib.nullcontext())
     stage = SimpleNamespace(scenario=scenario, inner=None, clients=clients, _seed="1", _scenario_folder=loaded.folder)
     stage.work_under = functools.partial(stages.Stage.work_under, stage)
