@@ -2,6 +2,9 @@
 
 Each row of a table is a test. Its columns are the dimensions in which the states differ. The modules of ``awkward``
 set the states up, and say why correct Raft recovers from them.
+
+A and B are two nodes that survive. *Ahead* means by at least two terms, and the *subject* is the node that is added,
+promoted or removed. The rows cover each value of a column, but not each combination.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ RESPONSE_KINDS = ("MsgAppResp", "MsgHeartbeatResp")
 
 
 class StallCause(enum.StrEnum):
-    """Why a cluster is stuck. docs/internals/progress.md has the bound of each."""
+    """Why a cluster is stuck. The package's docstring has the bound of each."""
 
     IGNORED_REQUESTS = "ignored requests"
     NEEDLESS_REFUSALS = "needless refusals"
