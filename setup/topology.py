@@ -143,7 +143,7 @@ class Topology:
         return replace(self, nodes=members, spares=(), established=True)
 
     def allow_for_latency(self, limit_s: float, round_trips: int = 6) -> float:
-        """Return a time limit that suffices without latency, plus the time of so many round trips.
+        """Return ``limit_s``, which suffices without latency, plus the time of ``round_trips`` round trips.
 
         The default is enough to connect to a follower, and for a request that it forwards to the leader.
         """

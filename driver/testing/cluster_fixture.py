@@ -291,7 +291,7 @@ class TestCluster:
             return self.inner.leader()
 
     def find_busiest_group(self) -> str:
-        """Return the Raft group that ``leader`` means by default. Empty if there is one, or if the adapter decides."""
+        """Return the default group of ``leader``. Empty if there is only one group, or if the adapter chooses it."""
         return self.inner.find_busiest_group()
 
     def term(self, *, timeout_s: float = 30.0) -> int:

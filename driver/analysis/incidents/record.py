@@ -117,7 +117,7 @@ class Incident(Outage):
         return self.format_among(())
 
     def format_among(self, incidents: Sequence[Incident]) -> str:
-        """Return the first line and the phases in short. Those that the cluster's ``incidents`` tell are one line."""
+        """Return the first line and the phases in short. Phases shared with the cluster's ``incidents`` are merged."""
         of_cluster = [phase for other in incidents if self.node and not other.node for phase in other.phases]
         lines = _shorten(self.phases, of_cluster) if len(self.phases) > 1 else []
         if len(lines) > _MOST_PHASES:  # as under an intermittent fault

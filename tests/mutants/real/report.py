@@ -1,4 +1,4 @@
-"""The complete measurement of a set of real bugs: its file, and its tables in docs/results/mutants.md."""
+"""The complete measurement of a set of real bugs: its file, and its tables in README.md."""
 
 from __future__ import annotations
 

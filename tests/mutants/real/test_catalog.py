@@ -1,4 +1,4 @@
-"""The sets of real bugs are what docs/results/mutants.md says. A failure may name bugs that are held back."""
+"""The sets of real bugs are what README.md says. A failure may name bugs that are held back."""
 
 from __future__ import annotations
 

@@ -216,7 +216,7 @@ def test_a_set_without_a_section_is_only_printed(bench: FakeBench, capsys) -> No
 
 
 def test_the_page_has_the_kept_share_of_unseen_bugs() -> None:
-    page = (CHECKOUT / "docs" / "results" / "mutants.md").read_text()
+    page = (CHECKOUT / "tests" / "mutants" / "real" / "README.md").read_text()
     unseen = report.SetReport.load(command.FIRST_MEASUREMENT).format_tables(only_misses=True)
 
     assert f": {command.UNSEEN} -->\n{unseen}\n<!-- end -->" in page
