@@ -89,18 +89,17 @@ class Voters:
     has_responses: bool = False
     peer_hosts: dict[str, set[str]] = field(default_factory=dict)
 
-    def add_link(self, source: str, target: str) -> None:
-        """Record that the recording has messages from ``source`` to ``target``."""
+    def add_link(self, source: str, target: str, channel: Channel) -> None:
+        """Record that the recording has messages from ``source`` to ``target``, and the host that they go to."""
         self.receivers.setdefault(source, set()).add(target)
         if self.founders is not None and not self.changes:
             self.founders.update((source, target))
 
-    def add_peer_host(self, source: str, target: str, channel: Channel) -> None:
-        """Record the host to which a node sends. Where nodes share an address, each counts as a host of its own."""
+        # Where nodes share an address, each counts as a host of its own.
         host = channel.target_address.rpartition(":")[0]
         if not host or is_loopback(host) or same_host(channel.source_address, channel.target_address):
             host = target
-        if source in self.receivers and len(self.peer_hosts.setdefault(source, set())) < 2:
+        if len(self.peer_hosts.setdefault(source, set())) < 2:
             self.peer_hosts[source].add(host)
 
     def add_request(self, message: RaftMessage, source: str, target: str, fact: Fact) -> None:

@@ -76,9 +76,7 @@ def test_a_node_may_be_restarted_without_pre_votes():
     assert judge(*asked, reconnect(request))[0] == []
 
 
-@pytest.mark.parametrize(
-    ("term", "complete", "rules"), [(7, True, ["vote_log"]), (6, False, ["vote_log"]), (7, False, [])]
-)
+@pytest.mark.parametrize(("term", "complete", "rules"), [(7, True, ["vote_log"]), (7, False, [])])
 def test_an_unseen_leader_may_have_replaced_an_entry_of_a_voter(term, complete, rules):
     vote = (message("MsgVote", "n3", "n2", term, log_term=5, index=10), message("MsgVoteResp", "n2", "n3", term))
     pre_vote = message("MsgPreVoteResp", "n2", "n3", term, reject=True)
@@ -87,6 +85,33 @@ def test_an_unseen_leader_may_have_replaced_an_entry_of_a_voter(term, complete, 
 
     assert broken == rules
     assert bool(caveats) == (not rules)
+
+
+UNSEEN_LINKS = ["vote_log was not checked for nodes whose messages may not all be recorded"]
+
+
+def test_an_unseen_leader_of_the_term_of_the_vote_may_have_replaced_an_entry():
+    # n4 wins term 6 with two other votes of five, and replaces entry 11 of n2 by its own entry 11 of term 4.
+    # n2 has not voted in term 6, and its log now ends like that of n3, so it grants n3's late request.
+    replacement = append(6, 10, entry_term=4)
+    replacement = dataclasses.replace(replacement, source="n4", target="n2")
+    acknowledged = (append(5, 10), acknowledge("n2", 5, 11), message("MsgPreVoteResp", "n2", "n3", 5, reject=True))
+    vote = (message("MsgVote", "n3", "n2", 6, log_term=4, index=11), message("MsgVoteResp", "n2", "n3", 6))
+    commit = message("MsgHeartbeat", "n1", "n2", 5, commit=11)
+
+    assert judge(*acknowledged, replacement, *vote) == ([], [])
+    assert judge(*acknowledged, *vote, complete=False) == ([], UNSEEN_LINKS)
+    assert judge(*acknowledged, *vote) == (["vote_log"], [])
+    assert judge(*acknowledged, commit, *vote, complete=False) == (["vote_log"], [])
+
+
+def test_a_capture_on_the_host_of_a_pre_candidate_lacks_the_appends_to_its_voter():
+    shown = message("MsgVote", "n2", "n3", 6, log_term=5, index=11)
+    pre_vote = (message("MsgPreVote", "n3", "n2", 8, log_term=4, index=11), message("MsgPreVoteResp", "n2", "n3", 8))
+    shown, request, grant = (dataclasses.replace(sent, time_ns=ns) for ns, sent in enumerate((shown, *pre_vote)))
+
+    assert judge(shown, request, grant) == ([], UNSEEN_LINKS)
+    assert judge(shown, dataclasses.replace(shown, target="n1"), request, grant) == (["vote_log"], [])
 
 
 def test_no_check_reads_a_message_that_its_codec_guessed():
