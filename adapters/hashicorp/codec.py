@@ -22,7 +22,8 @@ from raftmon.monitor.raft.codecs.base import Codec, Output, UnitRewriter
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed, pairs
 from raftmon.monitor.raft.codecs.framings import MsgpackEnd, ResumableUnit, UnitProgress, load, made_message
 from raftmon.monitor.raft.conformance.rules import Variant
-from raftmon.monitor.raft.message import CONDITIONAL, GUESSED, Entry, LoggedOperation
+from raftmon.monitor.raft.message import CONDITIONAL, GUESSED, Entry, LoggedOperation, text_of
+from raftmon.monitor.raft.voters import ALL_MEMBERS
 from raftmon.setup.plugins.raft_wire import INFER
 from raftmon.setup.util.json_lines import json_objects
 
@@ -137,6 +138,7 @@ _RESPONSE_START = re.compile(
 )
 _MAX_WAITING = 4096
 _HEARTBEAT_INDEX = -1  # marks a waiting append as a heartbeat
+_CONFIGURATION = 5  # the type of an entry that lists all members
 _ENTRY_NAMES = {0: "command", 1: "noop", 2: "conf_change", 3: "conf_change", 4: "barrier", 5: "conf_change"}
 
 
@@ -161,7 +163,27 @@ def _read_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
             value_field = "new" if "new" in request else "value"  # of a cas, or of a write
             value = orjson.dumps(request[value_field]) if value_field in request else b""
             return (LoggedOperation(name, request["key"].encode(), value, detail=request["op"], effect=CONDITIONAL),)
-    return (LoggedOperation(name, value=data),)
+    return (LoggedOperation(name, value=data, detail=_describe_members(data) if kind == _CONFIGURATION else ""),)
+
+
+def _describe_members(configuration: bytes) -> str:
+    """Return the role and the address of each server in a configuration, or nothing if that is damaged."""
+    try:
+        content, _ = load(configuration)
+    except Malformed:
+        return ""
+    servers = content.get(b"Servers") if isinstance(content, dict) else None
+    if not isinstance(servers, list):
+        return ""
+
+    members = []
+    for server in servers:
+        match server:
+            case {b"Suffrage": suffrage, b"Address": bytes(address)}:
+                members.append(f"{'learner' if suffrage else 'voter'} {text_of(address)}")
+            case _:
+                return ""
+    return ALL_MEMBERS + ", ".join(members)
 
 
 class HashicorpTap(FramedTap):

@@ -22,6 +22,8 @@ ADD_VOTER = "add_node"
 ADD_LEARNER = "add_learner"
 REMOVE = "remove_node"
 UPDATE = "update_node"
+ALL_MEMBERS = "members: "
+"""Begins the ``detail`` of an entry that lists all members, as in ``members: voter 10.0.0.1:8300, learner ...``."""
 
 _MAX_CANDIDACIES = 20_000
 _MAX_LEADERS = 32  # fewer than the terms of which Group keeps acknowledgements

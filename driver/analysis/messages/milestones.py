@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import math
+import re
 import sqlite3
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import NamedTuple
 
@@ -13,6 +14,7 @@ from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_
 from raftmon.monitor.raft.database.contents import read_member_names
 from raftmon.monitor.raft.entry_detail import parse_detail
 from raftmon.monitor.raft.treatment import RuleEffect
+from raftmon.monitor.raft.voters import ALL_MEMBERS
 
 _SHOWN_KEYS = 3
 # The plus signs make SQLite walk backwards from the message, instead of sorting all appends.
@@ -83,9 +85,9 @@ def _split_entries(connection: sqlite3.Connection, operation: str) -> tuple[list
     return new, old
 
 
-def find_milestones(connection: sqlite3.Connection) -> Iterator[Milestone]:
-    """Yield the milestones of a recording, ordered by topic."""
-    yield from _find_member_changes(connection)
+def find_milestones(connection: sqlite3.Connection, hosts: Mapping[str, str] | None = None) -> Iterator[Milestone]:
+    """Yield the milestones of a recording, ordered by topic. ``hosts`` has the names of nodes by their addresses."""
+    yield from _find_member_changes(connection, hosts or {})
 
     for message in connection.execute("SELECT * FROM messages WHERE kind = 'MsgTimeoutNow' ORDER BY id"):
         text = f"{message['source']} begins a leadership transfer to {message['target']} (MsgTimeoutNow)"
@@ -105,20 +107,42 @@ def find_milestones(connection: sqlite3.Connection) -> Iterator[Milestone]:
     yield from _find_ended_leases(connection)
 
 
-def _find_member_changes(connection: sqlite3.Connection) -> Iterator[Milestone]:
+def _find_member_changes(connection: sqlite3.Connection, hosts: Mapping[str, str]) -> Iterator[Milestone]:
     """Yield the changes of members. A sole member's first addition shows only when the new member catches up."""
     names = read_member_names(connection)
+    new, old = _split_entries(connection, "conf_change")
 
     def describe(entry: sqlite3.Row) -> str:
+        if roles := _read_roles(entry, hosts):
+            earlier = [row for row in (*old, *new) if row["grp"] == entry["grp"] and row["message"] < entry["message"]]
+            previous = max(earlier, key=lambda row: row["log_index"], default=None)
+            return _compare_roles(_read_roles(previous, hosts) if previous else {}, roles)
         return _MEMBER_CHANGES.get(entry["detail"], "change the members").format(names.get(entry["key"], entry["key"]))
 
-    new, old = _split_entries(connection, "conf_change")
     for entry in old:
         if entry["is_of_this_term"] and names.get(entry["key"], entry["key"]) == entry["target"]:
             text = f"{entry['source']} sends entry {entry['log_index']}, committed earlier: {describe(entry)}"
             yield _make_milestone(entry, "members", text)
     for entry in new:
         yield _describe_entry(entry, "members", describe(entry))
+
+
+def _read_roles(entry: sqlite3.Row, hosts: Mapping[str, str]) -> dict[str, str]:
+    """Return ``voter`` or ``learner`` for each node, if the entry lists all members."""
+    _, _, members = (entry["detail"] or "").partition(ALL_MEMBERS)
+    roles = {}
+    for role, address in re.findall(r"(\w+) ([^,]+)", members):
+        roles[hosts.get(address) or hosts.get(address.rpartition(":")[0], address)] = role
+    return roles
+
+
+def _compare_roles(before: Mapping[str, str], after: Mapping[str, str]) -> str:
+    """Return the change between two lists of members. If they differ in more, the recording lacks an entry."""
+    changes = [f"remove {node}" for node in before if node not in after]
+    changes += [f"make {node} a {role}" for node, role in after.items() if before.get(node) != role]
+    if len(changes) == 1:
+        return changes[0]
+    return "set the members to " + ", ".join(f"{node} ({role})" for node, role in after.items())
 
 
 def _find_ended_leases(connection: sqlite3.Connection) -> Iterator[Milestone]:
