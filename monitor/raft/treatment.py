@@ -146,7 +146,8 @@ class TreatmentStep:
 
     A step on the packet has no ``kind``. ``splices`` is whether a splicer changed the packet.
     ``delay_ms`` is the time for which the step delayed the packet. ``rejects`` is whether it answered with a reset.
-    ``awaits_header`` is whether it held the packet only until a header was complete.
+    ``awaits_header`` is whether it held the packet only until a header was complete. ``is_of_rate`` is whether a rate
+    limit delayed or dropped it.
     """
 
     effect: RuleEffect
@@ -160,6 +161,7 @@ class TreatmentStep:
     awaits_header: bool = False
     position: StreamPosition | None = None
     splices: bool = False
+    is_of_rate: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,8 +257,12 @@ def _parse_step(part: str) -> TreatmentStep:
 
     for effect, pattern in _PACKET_STEPS.items():
         if step := pattern.fullmatch(words):
-            delay_ms = float(step.groupdict().get("ms") or 0)
             return TreatmentStep(
-                effect, part, delay_ms=delay_ms, rejects=words == "reject", awaits_header=words == HELD_HEADER
+                effect,
+                part,
+                delay_ms=float(step.groupdict().get("ms") or 0),
+                rejects=words == "reject",
+                awaits_header=words == HELD_HEADER,
+                is_of_rate=words.startswith("rate: "),
             )
     return TreatmentStep(RuleEffect.OTHER, part, splices=words == "spliced")

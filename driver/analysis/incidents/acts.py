@@ -11,13 +11,14 @@ from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.analysis.incidents.recovery import find_first_sign
 from raftmon.driver.analysis.messages.links import HARMLESS_NS, SEVERE_NS, LinkHold
 from raftmon.driver.histories.operation import NEVER
+from raftmon.driver.quantities import enumerate_nodes
 from raftmon.monitor.raft.treatment import REMOVALS, RuleEffect
 from raftmon.setup.util.events import NodeDied
 from raftmon.setup.util.mechanisms import Mechanism
 
 _ON_PACKETS: dict[RuleEffect, tuple[Mechanism, ...]] = {
-    RuleEffect.DROP_PACKET: (Mechanism.LOSS, Mechanism.REJECT, Mechanism.RATE),
-    RuleEffect.DELAY_PACKET: (Mechanism.DELAY, Mechanism.RATE),
+    RuleEffect.DROP_PACKET: (Mechanism.LOSS, Mechanism.REJECT),
+    RuleEffect.DELAY_PACKET: (Mechanism.DELAY,),
 }
 _ON_MESSAGES = (Mechanism.MESSAGES,)
 _ON_LINKS = {Mechanism.LOSS, Mechanism.REJECT, Mechanism.DELAY, Mechanism.RATE, Mechanism.MESSAGES}
@@ -123,6 +124,11 @@ def _list_unmeasured(account: Account, fault: ActedFault) -> Iterator[Obstacle]:
     """Yield an obstacle per node or link of a fault whose single delays are not recorded, such as a slow disk."""
     is_lasting = not fault.mechanisms or not fault.mechanisms.isdisjoint(_LASTING)
     wait_ns = None if fault.mechanisms.isdisjoint(_INSIDE_NODES) else fault.wait_ns
+    text = f"during {fault.name}"
+    namesakes = [other for other in account.faults if other.name == fault.name and other.nodes != fault.nodes]
+    if any(other.overlaps(fault.start_ns, fault.stop_ns or NEVER) for other in namesakes):
+        text += f" on {enumerate_nodes(fault.nodes)}"
+
     for period in fault.periods:
         begin, end = _cite_period(fault, *period)
         length_ns = end.time_ns - begin.time_ns
@@ -137,7 +143,6 @@ def _list_unmeasured(account: Account, fault: ActedFault) -> Iterator[Obstacle]:
         end = end if is_lasting else begin
         nodes = sorted(fault.nodes) or account.list_voters(end.time_ns)
         for place in [link.split("->") for link in sorted(fault.links)] or [[node] for node in nodes]:
-            text = f"during {fault.name}"
             yield Obstacle(PhaseKind.FAULT, begin, end, text, (fault.name,), frozenset(place), strength, (), wait_ns)
 
 
@@ -147,9 +152,8 @@ def _may_have_made(fault: ActedFault, hold: LinkHold) -> bool:
         return False
     is_meanwhile = fault.overlaps(hold.start_ns - MOMENT_NS, hold.last_ns + MOMENT_NS)
     is_on_link = not fault.links or hold.link in fault.links
-    return (
-        is_meanwhile and is_on_link and fault.may_act(hold.link.split("->"), _ON_PACKETS.get(hold.effect, _ON_MESSAGES))
-    )
+    mechanisms = (Mechanism.RATE,) if hold.is_of_rate else _ON_PACKETS.get(hold.effect, _ON_MESSAGES)
+    return is_meanwhile and is_on_link and fault.may_act(hold.link.split("->"), mechanisms)
 
 
 def _trim_by_cuts(cuts: PeriodIndex[Obstacle], obstacle: Obstacle, hold: LinkHold) -> Iterator[Obstacle]:

@@ -10,7 +10,7 @@ from raftmon.driver.histories.operation import NEVER
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.tcp_table import Segment, reverse_key
 from raftmon.monitor.packets.view import ACK, SYN
-from raftmon.monitor.raft.treatment import REMOVALS, RuleEffect, parse_treatment
+from raftmon.monitor.raft.treatment import REMOVALS, RuleEffect, TreatmentStep, parse_treatment
 
 HARMLESS_NS = 60_000_000  # a read behind another takes eight trips, which then stay below the shortest outage
 SEVERE_NS = 250_000_000  # one such wait in each direction is an outage
@@ -48,6 +48,7 @@ class LinkHold:
     kind: str = ""  # of the message, for a rule on messages
     acts: int = 1
     is_total: bool = False
+    is_of_rate: bool = False  # a rate limit made it, and no other rule
 
     def shift(self, by_ns: int) -> LinkHold:
         """Return the hold on another clock."""
@@ -60,7 +61,7 @@ class LinkFollower:
     def __init__(self) -> None:
         self.contacts: list[Contact] = []
         self._holds: list[LinkHold] = []
-        self._newest: dict[tuple[str, RuleEffect, str, bool], LinkHold] = {}
+        self._newest: dict[tuple[str, RuleEffect, str, bool, bool], LinkHold] = {}
         self._drops_in_a_row: dict[str, LinkHold] = {}
         # The first dropped byte, by the key of its acknowledgement.
         self._missing: dict[bytes, tuple[int, LinkHold]] = {}
@@ -107,29 +108,32 @@ class LinkFollower:
         treatment = parse_treatment(packet.comment)
         time_ns = packet.time_ns
 
-        def begin(effect: RuleEffect, kind: str = "") -> LinkHold:
-            return LinkHold(packet.interface, effect, packet.number, time_ns, time_ns, time_ns, kind=kind)
+        def begin(step: TreatmentStep) -> LinkHold:
+            times_ns = time_ns, time_ns, time_ns
+            return LinkHold(
+                packet.interface, step.effect, packet.number, *times_ns, kind=step.kind, is_of_rate=step.is_of_rate
+            )
 
         has_data = segment is None or bool(segment.payload or segment.flags & SYN)
-        if treatment.has(RuleEffect.DROP_PACKET):
+        if drop := next((step for step in treatment.steps if step.effect is RuleEffect.DROP_PACKET), None):
             if drops := self._drops_in_a_row.get(packet.interface):
                 drops.last_ns, drops.acts = time_ns, drops.acts + 1
             else:
-                self._drops_in_a_row[packet.interface] = begin(RuleEffect.DROP_PACKET)
+                self._drops_in_a_row[packet.interface] = begin(drop)
             if segment is None or treatment.steps[-1].rejects:  # nothing retransmits it
-                self._merge(begin(RuleEffect.DROP_PACKET))
+                self._merge(begin(drop))
             elif has_data:
-                _, hold = self._missing.setdefault(
-                    reverse_key(segment.key), (segment.seq, begin(RuleEffect.DROP_PACKET))
-                )
+                _, hold = self._missing.setdefault(reverse_key(segment.key), (segment.seq, begin(drop)))
                 hold.last_ns = time_ns
             return True
 
-        if has_data and treatment.delay_ms * 1e6 > HARMLESS_NS:
-            self._add_wait(begin(RuleEffect.DELAY_PACKET), time_ns + round(treatment.delay_ms * 1e6))
+        for is_of_rate in (False, True):  # a rate limit gets only the wait in its own queue
+            delays = [step for step in treatment.steps if step.delay_ms and step.is_of_rate == is_of_rate]
+            if has_data and delays:
+                self._add_wait(begin(delays[0]), time_ns + round(sum(step.delay_ms for step in delays) * 1e6))
         for step in treatment.steps:
             if step.effect in REMOVALS or step.effect in _CHANGES:
-                self._merge(begin(step.effect, step.kind))
+                self._merge(begin(step))
         return False
 
     def _add_total(self, drops: LinkHold, passed_ns: int) -> None:
@@ -144,7 +148,7 @@ class LinkFollower:
 
     def _merge(self, hold: LinkHold) -> None:
         """Add a hold, or extend the one before it. A long wait does not make the short ones around it long."""
-        key = (hold.link, hold.effect, hold.kind, hold.longest_ns >= SEVERE_NS)
+        key = (hold.link, hold.effect, hold.kind, hold.is_of_rate, hold.longest_ns >= SEVERE_NS)
         before = self._newest.get(key)
         if before is None or hold.start_ns > before.stop_ns + _REPEAT_NS or hold.start_ns < before.start_ns:
             self._newest[key] = hold

@@ -247,6 +247,23 @@ def test_a_rule_is_a_cause_only_if_it_held_up_what_the_clients_waited_for(explai
     assert incident.causes == causes
 
 
+@pytest.mark.parametrize("effect", [RuleEffect.DELAY_PACKET, RuleEffect.DROP_PACKET])
+@pytest.mark.parametrize(("is_of_rate", "cause"), [(False, "jam"), (True, "limit")])
+def test_a_rate_limit_is_blamed_only_for_its_own_queue(explain, effect, is_of_rate, cause):
+    limit = rule("limit", 0, 3000, "n1->n3", Mechanism.RATE)
+    jam = limit._replace(name="jam", mechanisms=frozenset([Mechanism.DELAY, Mechanism.LOSS]))
+    holds = [hold("n1->n3", effect, 1000, 3000, 900, is_of_rate=is_of_rate)]
+    assert explain("n3", 3.0, [], limit, jam, holds=holds).causes == (cause,)
+
+
+@pytest.mark.parametrize(("other_stop_ms", "text"), [(4000, "during slow-disk on n3"), (500, "during slow-disk")])
+def test_of_two_faults_with_one_name_the_phase_says_which(explain, other_stop_ms, text):
+    disk = ActedFault("slow-disk", 1000 * MS, 3000 * MS, "disk", mechanisms=frozenset([Mechanism.DISK]))
+    hung = disk._replace(nodes=frozenset(["n3"]), wait_ns=2000 * MS)
+    other = disk._replace(nodes=frozenset(["n2"]), wait_ns=MS, start_ns=0, stop_ns=other_stop_ms * MS)
+    assert [phase.text for phase in explain("n3", 3.0, [], other, hung).phases] == [text]
+
+
 @pytest.mark.parametrize(("window_ms", "end_s"), [(2000, 2.0), (9000, 1.7)], ids=["window", "last drop"])
 def test_a_rule_in_python_that_drops_everything_is_a_cut(explain, window_ms, end_s):
     holds = [LinkHold("n1->n3", RuleEffect.DROP_PACKET, 9, 1010 * MS, 1700 * MS, 2900 * MS, is_total=True)]

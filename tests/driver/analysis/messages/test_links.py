@@ -59,6 +59,20 @@ def test_only_delays_that_clients_can_notice_are_holds_and_close_ones_are_one():
     assert list_holds(capture) == [("delay packet", 2000, 2400, False), ("delay packet", 5000, 5300, False)]
 
 
+@pytest.mark.parametrize(
+    ("comment", "waits_ms"),
+    [
+        ("delay 900.000 ms, rate: held 0.010 ms", {False: 900}),
+        ("delay 1.000 ms, rate: held 700.000 ms", {True: 700}),
+        ("delay 40.000 ms, reorder: held 40.000 ms, rate: held 700.000 ms", {False: 80, True: 700}),
+    ],
+)
+def test_a_rate_limit_and_a_delay_of_one_packet_have_their_own_waits(comment, waits_ms):
+    capture = Capture()
+    capture.send(1000, 50, comment=comment)
+    assert {hold.is_of_rate: hold.longest_ns // MS for hold in find_backlog(capture.packets).holds} == waits_ms
+
+
 def test_a_hold_of_messages_has_their_kind():
     capture = Capture()
     for at_ms in (1000, 1100):
