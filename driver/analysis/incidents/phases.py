@@ -97,7 +97,9 @@ class Investigation:
             parts = self._divide(outage, waiting, proven)
 
         parts[0] = parts[0]._replace(causes=parts[0].causes or first_causes)
-        return Incident(**vars(outage), phases=tuple(map(self._write_phase, parts)))
+        had_choice = outage.node is None and len(self._account.list_voters(start_ns)) > 1
+        only_asked = waiting.node if had_choice else None
+        return Incident(**vars(outage), phases=tuple(map(self._write_phase, parts)), only_asked=only_asked)
 
     def explain_refusals(self, outage: Outage, errors: Obstacle) -> Incident:
         """Return the incident of a time in which only the writes failed."""

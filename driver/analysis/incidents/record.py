@@ -87,11 +87,13 @@ class Phase:
 class Incident(Outage):
     """An outage with its ``causes``. Its ``phases`` follow each other without a gap, from its start to its end.
 
-    Only a diagnosis has ``remarks``: what the packets add, such as the entries that a node fell behind.
+    Only a diagnosis has ``remarks``: what the packets add, such as the entries that a node fell behind. An outage of
+    the cluster has ``only_asked`` if the clients tried just that node, as with ``--pin``. Others may have served them.
     """
 
     phases: tuple[Phase, ...]
     remarks: tuple[str, ...] = ()
+    only_asked: str | None = None
 
     @property
     def causes(self) -> tuple[str, ...]:
@@ -111,6 +113,8 @@ class Incident(Outage):
         )
         if len(self.phases) == 1 and not (first and self.phases[0].kind is PhaseKind.FAULT):
             text += f"; {self.phases[0].text}"
+        if self.only_asked:
+            text += f"; the clients asked only {self.only_asked}"
         return text
 
     def __str__(self) -> str:
@@ -151,9 +155,8 @@ class Incident(Outage):
         """Return the incident of ``to_json``. Raises KeyError, TypeError or ValueError for other content."""
         phases = tuple(map(_read_phase, row["phases"]))
         outage = {name: row[name] for name in ("node", "start_s", "end_s", "at_least", "of_clients")}
-        return cls(
-            **outage, of_writes=row.get("of_writes", False), phases=phases, remarks=tuple(row.get("remarks", ()))
-        )
+        outage["of_writes"] = row.get("of_writes", False)
+        return cls(**outage, phases=phases, remarks=tuple(row.get("remarks", ())), only_asked=row.get("only_asked"))
 
 
 def _shorten(phases: Sequence[Phase], of_cluster: Sequence[Phase]) -> list[Phase]:

@@ -206,3 +206,10 @@ def test_the_latency_of_the_topology_is_no_outage(measure, delay_s, took_ms, cou
     slow = Operation(3, "read", "k", 1, 1000 * MS, (1000 + took_ms) * MS, Outcome.OK, node="n3")
     incidents = measure(ask("n1"), [slow], faults=[latency]).incidents
     assert [incident.causes for incident in incidents] == [()] * count
+
+
+@pytest.mark.parametrize(("nodes", "only_asked"), [(["n1"], "n1"), (["n1", "n2"], None)])
+def test_an_outage_of_the_cluster_says_if_the_clients_tried_one_node(measure, nodes, only_asked):
+    (incident,) = measure(*(ask(node, 1000, 3000) for node in nodes)).incidents
+    assert (incident.node, incident.only_asked) == (None, only_asked)
+    assert ("; the clients asked only n1" in Incident.from_json(incident.to_json()).describe()) == bool(only_asked)
