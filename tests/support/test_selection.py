@@ -39,6 +39,28 @@ def test_hangs():
     wait_for_ever()
 """
 
+TAKES_THE_ALARM = """
+import signal
+import time
+import pytest
+from raftmon.driver.run.interruption import Interruption
+
+@pytest.mark.timeout(0.5)
+def test_hangs():
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with Interruption(print, end_s=600) as interruption:
+        interruption.defer()
+        signal.raise_signal(signal.SIGTERM)
+        with interruption.reserving(1):
+            time.sleep(20)
+
+@pytest.mark.timeout(0.5)
+def test_ends_in_time():
+    pass
+
+def test_outlasts_the_deadline_of_another_test():
+    time.sleep(1)
+"""
 
 SECOND_ATTEMPT = """
 import pathlib
@@ -116,6 +138,17 @@ def test_which_names_the_target_of_a_test_and_the_reason():
 
 def test_every_collected_test_has_a_deadline(request):
     assert [item.nodeid for item in request.session.items if item.get_closest_marker("timeout") is None] == []
+
+
+@pytest.mark.slow
+def test_a_test_meets_its_deadline_although_raftmon_takes_the_alarm(tmp_path):
+    (tmp_path / "test_sample.py").write_text(TAKES_THE_ALARM)
+    plugins = ["-p", "pytest_timeout", "-p", "tests.support.deadlines"]
+
+    output = run_pytest(*plugins, tmp_path, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1").stdout
+
+    assert re.search(r"time.sleep\(20\)\nE +Failed: Timeout", output), output
+    assert "1 failed, 2 passed" in output
 
 
 @pytest.mark.servers
