@@ -1,9 +1,11 @@
-"""Runs the tests of ``make test`` nearest to a folder of the core: ``make check-core FOLDER=monitor/splice``."""
+"""Runs the tests of ``make test`` nearest to a folder or file: ``make check-core FOLDER=monitor/splice``."""
 
 import argparse
 import subprocess
 import sys
 from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
 
 _EDITING = ["tests/adapters/etcd/editing", "tests/monitor/message_rules"]
 _ACCOUNT = [f"tests/driver/analysis/{folder}" for folder in ("account", "incidents", "health", "report", "results")]
@@ -44,11 +46,22 @@ TESTS_OF = {
     "driver/testing/scripts/test_restart.py": _list_script_tests("restart"),
     "driver/testing/scripts/test_partition.py": _list_script_tests("partition"),
 }
+"""The parts whose nearest tests are not just those in the mirrored folder of ``tests/``.
+
+``make mutations`` draws its faults from these parts, so a further row changes its figure in CONTRIBUTING.md.
+"""
 
 
-def select_parts(folder):
-    """Return the parts of the core in a folder."""
-    return [part for part in TESTS_OF if Path(part).is_relative_to(folder)]
+def select_tests(path):
+    """Return the tests nearest to a folder or file of the source. The root stands for all parts of ``TESTS_OF``."""
+    for part, tests in TESTS_OF.items():
+        if path.is_relative_to(part):
+            return tests
+
+    of_parts = [test for part, tests in TESTS_OF.items() if Path(part).is_relative_to(path) for test in tests]
+    folders = [folder for folder in (path, *path.parents) if folder.name]
+    mirrored = [f"tests/{folder}" for folder in folders if (ROOT / "tests" / folder).is_dir()]
+    return list(dict.fromkeys([*mirrored[:1], *of_parts]))
 
 
 def build_command(tests, jobs):
@@ -59,14 +72,13 @@ def build_command(tests, jobs):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("folder", help=f"one of these, or a folder above them: {', '.join(TESTS_OF)}")
+    parser.add_argument("folder", type=Path, help="a folder or file of the source")
     parser.add_argument("--jobs", type=int, default=4)
     arguments = parser.parse_args()
 
-    parts = select_parts(arguments.folder)
-    if not parts:
-        parser.error(f"{arguments.folder} has no part of the core: choose from {', '.join(TESTS_OF)}")
-    tests = dict.fromkeys(test for part in parts for test in TESTS_OF[part])
+    tests = [] if arguments.folder.is_absolute() else select_tests(arguments.folder)
+    if not tests or not (ROOT / arguments.folder).exists():
+        parser.error(f"{arguments.folder} is not a folder or file of the source: give one such as monitor/splice")
     return subprocess.run(build_command(tests, arguments.jobs), check=False).returncode
 
 

@@ -1,6 +1,9 @@
+import re
+from pathlib import Path
+
 import pytest
 
-from tests.tools.core_tests import TESTS_OF
+from tests.tools.core_tests import TESTS_OF, select_tests
 from tests.tools.mutations import ROOT, find_failure, list_places
 
 SOURCE = '''
@@ -33,6 +36,28 @@ def test_each_fault_is_valid_python_and_changes_the_result():
 @pytest.mark.parametrize("folder", TESTS_OF)
 def test_the_tests_of_each_folder_exist(folder):
     assert [path for path in (folder, *TESTS_OF[folder]) if not (ROOT / path.partition("::")[0]).exists()] == []
+
+
+def test_check_core_has_tests_for_each_file_and_folder_of_the_tour():
+    tour = re.findall(r"^\| `(\S+\.py)` \| \d+ \|", (ROOT / "docs" / "architecture.md").read_text(), re.MULTILINE)
+    assert len(tour) > 20
+    for file in map(Path, tour):
+        for path in (file, file.parent):
+            assert any(list((ROOT / tests).glob("test_*.py")) for tests in select_tests(path)), path
+
+
+@pytest.mark.parametrize(
+    ("path", "tests"),
+    [
+        ("driver/run/faults", ["tests/driver/run/faults"]),
+        ("monitor/raft/decoder.py", ["tests/monitor/raft"]),
+        ("monitor/rules/actions", TESTS_OF["monitor/rules"]),
+        ("setup", ["tests/setup", *TESTS_OF["setup/network"]]),
+        ("docs", []),
+    ],
+)
+def test_the_nearest_tests_are_the_mirrored_folder_unless_the_table_has_others(path, tests):
+    assert select_tests(Path(path)) == tests
 
 
 @pytest.mark.slow
