@@ -7,8 +7,10 @@ from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import Any
 
-from raftmon.monitor.raft.message import LoggedOperation, MessageHead, kinds_named
+from raftmon.monitor.raft.message import LoggedOperation, MessageHead, kinds_named, text_of
 from raftmon.setup.topology import Link
+
+_SHOWN_OPERATIONS = 3
 
 
 class _KindName(str):
@@ -69,9 +71,9 @@ def with_text_bytes(operation: LoggedOperation) -> LoggedOperation:
 class MessageView:
     """A Raft message as it passes. docs/custom-rules.md explains each field.
 
-    A number is None if it is in a part of the message that has not arrived. An assignment such as ``view.commit = 0``
-    rewrites the message.
+    An assignment such as ``view.commit = 0`` rewrites the message.
 
+    - ``term``, ``index``, ``log_term``: None in etcd's empty appends, until a newly added rule has seen an entry
     - ``kind``: raftpb's name, such as ``MsgApp``
     - ``entries``: the number of entries. ``logged`` has their operations, and ``operations`` the operations' names
     - ``keys``, ``values``: the keys and values of the operations that have a key, in the same order
@@ -85,10 +87,10 @@ class MessageView:
     term: int | None
     index: int | None
     log_term: int | None
-    commit: int | None
-    entries: int | None
+    commit: int
+    entries: int
     keys: tuple[TextBytes, ...]
-    size: int | None
+    size: int
     now_ns: int
     context: TextBytes | None = None
     operations: tuple[str, ...] = ()
@@ -127,6 +129,18 @@ class MessageView:
     def target(self) -> str:
         """The name of the host that the message is addressed to."""
         return self.link.target
+
+    def __str__(self) -> str:
+        """Return one line, such as ``MsgApp n1->n2 term 2 index 8 commit 8, put k1``. ``repr`` has all fields."""
+        parts = [f"{self.kind} {self.link} term {self.term} index {self.index} commit {self.commit}"]
+        parts += [f"{operation.name} {text_of(operation.key)}".strip() for operation in self.logged[:_SHOWN_OPERATIONS]]
+        if len(self.logged) > _SHOWN_OPERATIONS:
+            parts.append(f"{len(self.logged) - _SHOWN_OPERATIONS} more")
+        if self.reject:
+            parts.append("rejected")
+        if self.group:
+            parts.append(f"group {self.group}")
+        return ", ".join(parts)
 
 
 _PLAIN_FIELDS = (

@@ -14,13 +14,18 @@ CONTINUED = ("first-test", "raft-tests")
 """Pages whose blocks form one file."""
 GUIDES = (*CONTINUED, "testing", "feature-tests", "messages", "report", "step", "custom-rules", "rules")
 MISTAKES = """
-from raftmon.rules import delay
+from raftmon.rules import MessageView, delay
 from raftmon.testing import TestCluster, eventually
 
 def test_mistakes(cluster: TestCluster) -> None:
     new: str = eventually(lambda: (now := cluster.leader()) != "n1" and now, "another leader")
     cluster.isolat(new)
     delay("50ms")
+
+def message(view: MessageView) -> bool:
+    if view.entries > 1 or view.commit + 1 >= view.size or view.reject_hint < view.snapshot_index:
+        return view.term is not None and view.term > 2
+    return view.term > 2  # an empty append may have no term
 """
 
 
@@ -42,4 +47,5 @@ def test_mypy_accepts_the_guides_and_finds_a_user_s_mistakes(tmp_path):
     output = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout
 
     errors = re.findall(rf"{tmp_path.name}/(\w+\.py:\d+): error: .*\[([\w-]+)\]$", output, re.MULTILINE)
-    assert errors == [("mistakes.py:7", "attr-defined"), ("mistakes.py:8", "arg-type")], output
+    expected = [("mistakes.py:7", "attr-defined"), ("mistakes.py:8", "arg-type"), ("mistakes.py:13", "operator")]
+    assert errors == expected, output

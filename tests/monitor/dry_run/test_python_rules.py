@@ -170,3 +170,23 @@ def test_only_the_import_of_scapy_is_exempt_from_the_time_limit(module, interrup
             watchdog.call(exec, slow_import, {"__name__": module, "readings": readings, "time": time})
     finally:
         watchdog.stop()
+
+
+@pytest.mark.parametrize(
+    ("function", "sample", "line"),
+    [
+        ("message", APPEND, "MsgApp n1->n2 term 2 index 0 commit 5, put k1"),
+        ("message", f'{REFUSAL} group "g"', "MsgVoteResp n2->n1 term 2 index 0 commit 0, rejected, group g"),
+        (
+            "message",
+            'n1->n2 MsgApp index 7 put "a" "1" op noop put "\\n" "3" put "d" "4" put "e" "5"',
+            "MsgApp n1->n2 term 0 index 7 commit 0, put a, noop, put 0x0a, 2 more",
+        ),
+        ("packet", PACKET, "<PacketView n1->n2 "),
+    ],
+)
+def test_a_printed_view_is_one_line(write_rules, capsys, function, sample, line):
+    replay(write_rules(f"def {function}(view): print(view)"), [sample])
+    (printed,) = capsys.readouterr().out.splitlines()
+    assert printed.startswith(line)
+    assert len(printed) <= 80

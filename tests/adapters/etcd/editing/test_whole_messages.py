@@ -15,7 +15,10 @@ from raftmon.adapters.etcd.editing.snapshots import SnapshotMemory
 from raftmon.monitor.message_rules.triggers import parse_trigger
 from raftmon.monitor.packets.view import ACK, PacketView
 from raftmon.monitor.raft.message import RaftMessage
+from raftmon.monitor.rules.actions.kinds import MessageCall
 from raftmon.monitor.rules.language import parse_rule, write_rule
+from raftmon.monitor.rules.message_view import MessageView
+from raftmon.monitor.rules.rule import RuleSet
 from raftmon.monitor.rules.verdict import Verdict
 from raftmon.monitor.splice.segments import MASK, OutgoingSegment, build
 from raftmon.monitor.stored_counters import RuleOwner
@@ -122,6 +125,23 @@ def test_an_empty_append_waits_for_the_leaders_term() -> None:
 
     (posted,) = connection.posted()
     assert (posted.term, posted.log_term, posted.index, posted.commit) == (4, 4, 9, 9)
+
+
+@pytest.mark.parametrize("segment_bytes", [400, SEGMENT_BYTES])
+def test_a_function_sees_every_number_but_the_position_of_an_empty_append_on_an_open_stream(segment_bytes: int) -> None:
+    """The types of ``MessageView`` rest on this."""
+    views: list[MessageView] = []
+    connection = OpenConnection()
+    connection.engine.load(RuleSet((replace(parse_rule("MsgApp drop", NAMES), action=MessageCall(views.append)),)), 0)
+    large = [entry(2, index, put(b"k", LARGE)) for index in (10, 11)]
+    frames = [append_entries([], 9), append_entries(large, 9), append_entries([], 11)]
+
+    for body in frames:
+        connection.transmit(chunked(body), segment_bytes)
+
+    assert [(view.commit, view.entries) for view in views] == [(9, 0), (9, 2), (11, 0)]
+    assert [view.size for view in views] == list(map(len, frames))
+    assert [(view.term, view.log_term, view.index) for view in views] == [(None, None, None), (2, 2, 9), (2, 2, 11)]
 
 
 @pytest.mark.parametrize("condition", ['key has "pods"', "op = txn", "commit = 8", 'value = "last"'])
