@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from xml.etree import ElementTree
 
 import orjson
 
@@ -275,21 +276,41 @@ def _run_rounds(
     junit: Path | None = None,
     poll: Callable[[], None] | None = None,
 ) -> int:
-    """Run a command ``rounds`` times or until it fails, and return the exit status. Each round has its JUnit file."""
+    """Run a command ``rounds`` times or until it fails, and return the exit status.
+
+    Each of several rounds has a numbered JUnit file, and ``junit`` gets all that have run.
+    """
+    all_rounds = ElementTree.Element("testsuites")
     for number in range(1, rounds + 1):
         if rounds > 1:
             say(f"round {number} of {rounds}")
 
-        junit_options = []
-        if junit is not None:
-            path = junit.with_stem(f"{junit.stem}-{number}") if rounds > 1 else junit
-            JUNIT.refuse_foreign(path)
-            junit_options = [f"--junit-xml={path}"]
-
-        status = _run_child([*command, *junit_options], poll)
+        if junit is None:
+            status = _run_child(command, poll)
+        elif rounds == 1:
+            JUNIT.refuse_foreign(junit)
+            status = _run_child([*command, f"--junit-xml={junit}"], poll)
+        else:
+            with _collect_round(junit, number, all_rounds) as path:
+                status = _run_child([*command, f"--junit-xml={path}"], poll)
         if status != EXIT_VALID:
             return status
     return EXIT_VALID
+
+
+@contextlib.contextmanager
+def _collect_round(junit: Path, number: int, all_rounds: ElementTree.Element) -> Iterator[Path]:
+    """Yield the path of a round's JUnit file. Then add the file to ``all_rounds``, and write those to ``junit``."""
+    path = junit.with_stem(f"{junit.stem}-{number}")
+    JUNIT.refuse_foreign(junit)
+    JUNIT.refuse_foreign(path)
+    path.unlink(missing_ok=True)  # or an earlier command's file would count, if this round writes none
+    try:
+        yield path
+    finally:
+        with contextlib.suppress(FileNotFoundError, ElementTree.ParseError):  # the round was killed
+            all_rounds.extend(ElementTree.parse(path).iter("testsuite"))
+            junit.write_bytes(ElementTree.tostring(all_rounds))
 
 
 def _await_interrupted(child: subprocess.Popen[bytes]) -> None:

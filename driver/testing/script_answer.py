@@ -59,14 +59,19 @@ def identify_server(name: str, given: str | None, options: Mapping[str, object])
     return TestedServer(name)
 
 
-def format_answer(summaries: Summaries, server: TestedServer) -> Iterator[OutputLine]:
-    """Yield the lines above the totals. The most important ones come last, so that they stay on the screen."""
+def format_answer(summaries: Summaries, server: TestedServer, *, is_selection: bool = False) -> Iterator[OutputLine]:
+    """Yield the lines above the totals. The most important ones come last, so that they stay on the screen.
+
+    ``is_selection`` is whether ``-k`` or ``--only`` chose the tests.
+    """
     has_features = any(
         script_of(test) == FEATURES_SCRIPT and summary.ending is not Ending.NOT_APPLICABLE
         for test, summary in summaries.items()
     )
     yield from map(OutputLine, _format_untested(summaries, server.left_out if has_features else ""))
-    if has_features or server.given:
+    # Only ``features`` and ``all`` look for a version's bugs. That a few other tests showed none is no news.
+    looks_for_bugs = FEATURES_SCRIPT in map(script_of, summaries) and not is_selection
+    if looks_for_bugs and (has_features or server.given):
         yield from map(OutputLine, _format_open_bugs(server))
         yield from _format_unshown_bugs(summaries, server)
     yield from map(OutputLine, _format_known_bugs(summaries, server))

@@ -83,6 +83,15 @@ def keyword_of(test: pytest.Item) -> str:
     return re.sub(r"[^\w-]+", "-", title_of(test).replace("'", ""))
 
 
+def replace_titles(expression: str, tests: Sequence[pytest.Item]) -> str:
+    """Return an expression of ``-k`` with keywords in place of the tests' titles, which pytest could not parse."""
+    for test in sorted(tests, key=lambda test: -len(title_of(test))):  # a title may contain a shorter one
+        # A title such as "leases and pause" is an expression itself, and selects what it does in pytest.
+        if not re.fullmatch(r"\S+( (and|or) \S+)*", title_of(test)):
+            expression = expression.replace(title_of(test), keyword_of(test))
+    return expression
+
+
 def format_names(tests: Sequence[pytest.Item]) -> Iterator[str]:
     """Yield the name of each script, and below it the keywords of its tests."""
     for script, its_tests in itertools.groupby(tests, script_of):

@@ -113,6 +113,15 @@ def test_a_script_that_passes_on_the_default_server_has_only_its_totals():
     assert not list(format_answer({Item("cas", "sanity"): Summary()}, default))
 
 
+@pytest.mark.parametrize(
+    ("script", "is_selection", "is_told"),
+    [("features", False, True), ("features", True, False), ("sanity", False, False)],
+)
+def test_only_a_whole_search_for_bugs_names_those_that_it_did_not_show(script, is_selection, is_told):
+    rows = format_answer({Item("passes", script): Summary()}, OLD, is_selection=is_selection)
+    assert any("known bugs" in row.text for row in rows) == is_told
+
+
 def test_a_mistake_in_the_file_is_shown_once():
     mistake = Summary(Ending.UNKNOWN, ["n2 differs\nadd this line"], has_file_mistake=True)
     rows = format_rows({Item("cas", "sanity"): mistake, Item("missing key", "sanity"): mistake})
@@ -121,7 +130,8 @@ def test_a_mistake_in_the_file_is_shown_once():
 
 
 def test_a_newer_release_is_told_of_the_bugs_without_a_fix():
-    lines = [row.text for row in format_answer({}, replace(OLD, given="etcd@3.7.5", version="3.7.5"))]
+    passed = {Item("leases and pause"): Summary()}
+    lines = [row.text for row in format_answer(passed, replace(OLD, given="etcd@3.7.5", version="3.7.5"))]
     assert "  etcd-22376: a compaction removes a key's current value; last seen in 3.7.4" in lines
     assert any("raftmon reproduce" in line and "etcd-22376" in line for line in lines)
 
