@@ -149,6 +149,10 @@ def _refuse_other_file(path: Path, name: str) -> None:
         if not beginning:
             raise InputError(f"{name} is empty: capture or copy it again")
         if beginning != _SQLITE_MAGIC and not is_capture(path):
+            from raftmon.driver.analysis.exports.archive import is_packed_run  # slow to import
+
+            if is_packed_run(path):
+                raise InputError(f"{name} is a zipped run: unpack it first, and give the folder NAME/TIME in it")
             raise InputError(f"{name} is not a capture, and not a message database: give a pcap or pcapng file")
 
 

@@ -497,7 +497,7 @@ def _match_runs(given: str, runs: Sequence[RunFolder]) -> list[RunFolder]:
 
 
 def _select_run(given: str | None, store: Path) -> RunFolder:
-    """Return the latest run, the run in the folder ``given``, or the only run that matches ``given``."""
+    """Return the latest run, the run in the folder ``given``, the newest of that name, or the only one that matches."""
     if given is None or given == "latest":
         latest = store / "latest"
         if not latest.exists():
@@ -518,12 +518,12 @@ def _select_run(given: str | None, store: Path) -> RunFolder:
     matches = _match_runs(given, list(list_runs(store)))
     if not matches:
         raise InputError(f"there is no {missing} {given!r}, and no run in {store} has that name: check its spelling")
-    if len(matches) > 1:
+    if len(matches) > 1 and matches[-1].path.parent.name != given:
         examples = ", ".join(run.title for run in matches[:5])
         raise InputError(
             f"{len(matches)} runs in {store} are called {given!r} ({examples}…): give the run's folder instead"
         )
-    return matches[0]
+    return matches[-1]
 
 
 def live_socket(folder: RunFolder) -> Path:

@@ -4,6 +4,7 @@ import contextlib
 import gzip
 import json
 import sqlite3
+import zipfile
 import zlib
 from pathlib import Path
 
@@ -11,6 +12,7 @@ import pytest
 import zstandard
 
 from raftmon.driver.cli import main
+from raftmon.driver.storage.run_folder import CONFIG
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.monitor.raft.directory import find_member_ids
@@ -23,6 +25,15 @@ LEADER, LEADER_ID = "10.77.3.2", "7e4e269b3ab52a4d"
 def test_a_file_that_is_no_capture_is_named_for_what_it_is(tmp_path, capsys, content, words):
     (tmp_path / "peers.pcap").write_bytes(content)
     assert main(["explain", str(tmp_path / "peers.pcap")]) == 64
+    assert words in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("command", ["messages", "timeline", "explain"])
+@pytest.mark.parametrize(("member", "words"), [(f"etcd/1/{CONFIG}", "unpack it first"), ("a.txt", "is not a capture")])
+def test_a_zipped_run_is_to_be_unpacked(tmp_path, capsys, command, member, words):
+    with zipfile.ZipFile(tmp_path / "run.zip", "w") as archive:
+        archive.writestr(member, "{}")
+    assert main([command, str(tmp_path / "run.zip")]) == 64
     assert words in capsys.readouterr().err
 
 

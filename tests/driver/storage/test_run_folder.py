@@ -95,6 +95,13 @@ def test_a_run_is_found_by_a_part_of_its_name_if_only_one_fits(tmp_path: Path):
         find_run("T", tmp_path)
 
 
+def test_a_whole_name_selects_its_newest_run(tmp_path: Path):
+    _, replayed, _ = made(tmp_path, "stale"), made(tmp_path, "stale"), made(tmp_path, "other")
+    assert find_run("stale", tmp_path).path == replayed.path
+    with pytest.raises(InputError, match="2 runs in"):
+        find_run("stal", tmp_path)
+
+
 def test_a_whole_name_wins_over_a_part_of_another_name(tmp_path: Path):
     exact = made(tmp_path, "buf")
     made(tmp_path, "buf2")
