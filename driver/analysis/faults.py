@@ -62,6 +62,12 @@ class ActedFault(NamedTuple):
     kinds: frozenset[str] = frozenset()  # of the messages on which it acted; empty if unknown
     wait_ns: int = 0  # how long a slow disk delays each call; 0 for other faults
     verdict: str = ""  # of the receipt
+    option: str = ""  # that made this rule of the topology, such as --link-loss
+
+    @property
+    def label(self) -> str:
+        """Its name in a sentence. The user knows a rule of the topology only by its option."""
+        return self.option or self.name
 
     @property
     def periods(self) -> tuple[InForce, ...]:
@@ -71,13 +77,13 @@ class ActedFault(NamedTuple):
     @property
     def quote(self) -> str:
         """Its name, and what it did."""
-        is_named = self.did == self.name or self.did.startswith((f"{self.name}:", "rule "))
+        is_named = self.did == self.name or self.did.startswith((f"{self.label}:", "rule "))
         return self.did if is_named else f"{self.name}: {self.did}"
 
     @property
     def title(self) -> str:
         """What it did, or its name if that is long."""
-        return self.did if len(self.did) <= _LONGEST_TITLE else self.name
+        return self.did if len(self.did) <= _LONGEST_TITLE else self.label
 
     @property
     def repeated_cuts(self) -> tuple[InForce, ...]:
@@ -259,8 +265,8 @@ def _list_rules(counters: StoredCounters, log: RunLog, topology: str) -> Iterato
             rule = _read_window({**row, "name": f"rule {row['name']}", "did": describe_window(counters, row)}, log)
             rule = rule._replace(has_acted=bool(row["hits"]), is_setup=not is_user_rule(counters, row["name"]))
             if rule.is_setup and (option := _TOPOLOGY_OPTIONS.get(row["name"].partition("-")[0])):
-                option = option if topology == "simple" else "--topology"  # the user knows it by what they typed
-                rule = rule._replace(name=option, did=f"{option}: {row['rule']}")
+                option = option if topology == "simple" else "--topology"
+                rule = rule._replace(option=option, did=f"{option}: {row['rule']}")
             yield rule
     for span in counters.get("rule_hits") or ():
         if is_user_rule(counters, span["name"]):

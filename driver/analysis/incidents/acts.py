@@ -71,7 +71,8 @@ def _has_long_cuts(fault: ActedFault) -> bool:
 
 
 def _cite_period(fault: ActedFault, start_ns: int, stop_ns: int | None) -> tuple[TimedFact, TimedFact]:
-    return TimedFact(start_ns, f"{fault.name} began"), TimedFact(stop_ns, f"{fault.name} ended") if stop_ns else NO_END
+    end = TimedFact(stop_ns, f"{fault.label} ended") if stop_ns else NO_END
+    return TimedFact(start_ns, f"{fault.label} began"), end
 
 
 def _list_cuts(account: Account) -> Iterator[Obstacle]:
@@ -124,7 +125,7 @@ def _list_unmeasured(account: Account, fault: ActedFault) -> Iterator[Obstacle]:
     """Yield an obstacle per node or link of a fault whose single delays are not recorded, such as a slow disk."""
     is_lasting = not fault.mechanisms or not fault.mechanisms.isdisjoint(_LASTING)
     wait_ns = None if fault.mechanisms.isdisjoint(_INSIDE_NODES) else fault.wait_ns
-    text = f"during {fault.name}"
+    text = f"during {fault.label}"
     namesakes = [other for other in account.faults if other.name == fault.name and other.nodes != fault.nodes]
     if any(other.overlaps(fault.start_ns, fault.stop_ns or NEVER) for other in namesakes):
         text += f" on {enumerate_nodes(fault.nodes)}"
@@ -172,7 +173,7 @@ def _trim_by_cuts(cuts: PeriodIndex[Obstacle], obstacle: Obstacle, hold: LinkHol
 def _describe_hold(fault: ActedFault, period: InForce, hold: LinkHold) -> Iterator[Obstacle]:
     """Yield the part of a hold in which its fault was in force."""
     verb = _VERBS.get(hold.effect, "changed")
-    what = f"{fault.name} {verb} {hold.kind or 'a packet'} on {hold.link}"
+    what = f"{fault.label} {verb} {hold.kind or 'a packet'} on {hold.link}"
     begin = TimedFact(hold.start_ns, what, hold.packet)
     end = TimedFact(hold.last_ns, f"{what} for the last time")
     if hold.longest_ns and hold.stop_ns > hold.last_ns:
@@ -190,7 +191,7 @@ def _describe_hold(fault: ActedFault, period: InForce, hold: LinkHold) -> Iterat
     strength = Strength.HOLDS_UP if wait_ns >= SEVERE_NS and hold.effect in _VERBS else Strength.SLOWS
     if hold.is_total:
         strength = Strength.BLOCKS
-    text = f"{fault.name} {verb} {hold.kind or 'packets'}"
+    text = f"{fault.label} {verb} {hold.kind or 'packets'}"
     ends = frozenset(hold.link.split("->"))
     yield Obstacle(PhaseKind.FAULT, max(begin, began), end, text, (fault.name,), ends, strength)
     if hold.effect is RuleEffect.HOLD:  # the protocol may wait for the held messages, or may have sent new ones

@@ -99,7 +99,7 @@ class Investigation:
         parts[0] = parts[0]._replace(causes=parts[0].causes or first_causes)
         had_choice = outage.node is None and len(self._account.list_voters(start_ns)) > 1
         only_asked = waiting.node if had_choice else None
-        return Incident(**vars(outage), phases=tuple(map(self._write_phase, parts)), only_asked=only_asked)
+        return Incident(**vars(outage), phases=tuple(self._write_phases(parts)), only_asked=only_asked)
 
     def explain_refusals(self, outage: Outage, errors: Obstacle) -> Incident:
         """Return the incident of a time in which only the writes failed."""
@@ -190,9 +190,21 @@ class Investigation:
         nodes = [waiting.node] if waiting.node else voters
         return list_causes(culprit for node in nodes for culprit in find_strongest(acts, node, leader, voters))
 
-    def _write_phase(self, part: Obstacle) -> Phase:
+    def _write_phases(self, parts: Sequence[Obstacle]) -> Iterator[Phase]:
+        """Yield a phase for each part. The two parts of one failover are one phase, whose length programs measure."""
+
+        def identify(part: Obstacle) -> tuple[PhaseKind, int]:
+            earlier_leaders = sum(tenure.start_ns <= part.start_ns for tenure in self._account.raft.tenures)
+            return part.kind, earlier_leaders if part.kind is PhaseKind.FAILOVER else part.start_ns
+
+        for _, group in itertools.groupby(parts, identify):
+            halves = list(group)
+            (whole,) = _join(half._replace(text=halves[-1].text) for half in halves)
+            yield self._write_phase(whole, halves if len(halves) > 1 else ())
+
+    def _write_phase(self, part: Obstacle, halves: Sequence[Obstacle] = ()) -> Phase:
         if part.kind is PhaseKind.UNEXPLAINED and part.length_ns <= self._healthy_call_ns:
-            option = next(fault.name for fault in self._account.faults if fault.is_setup and fault.delay_s)
+            option = next(fault.label for fault in self._account.faults if fault.is_setup and fault.delay_s)
             part = part._replace(kind=PhaseKind.FAULT, text=f"round trips, with {option}")
         text = part.text
         if part.kind is PhaseKind.CATCH_UP and self._wire is not None:
@@ -208,7 +220,10 @@ class Investigation:
         if end.earliest_s is not None:
             text += f" (it ended {end.describe_time()})"
         start_s = self._write_evidence(part.begin).time_s
-        return Phase(part.kind, start_s, end.time_s, text, tuple(dict.fromkeys(part.causes)), evidence)
+        causes = tuple(dict.fromkeys(part.causes))
+        labels = {fault.name: fault.option for fault in self._account.faults if fault.option and fault.name in causes}
+        parts = tuple(map(self._write_phase, halves))
+        return Phase(part.kind, start_s, end.time_s, text, causes, evidence, labels, parts)
 
     def _write_evidence(self, fact: TimedFact) -> Evidence:
         def to_seconds(time_ns: int) -> float:

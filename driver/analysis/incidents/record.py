@@ -61,7 +61,7 @@ class Evidence:
 class Phase:
     """A part of an incident. ``causes`` names the faults, rules or findings that led to it.
 
-    ``evidence`` has the facts that begin and end it, and those on which its text and its causes rest.
+    ``evidence`` has the facts that begin and end it, or support its text and causes. A failover may have ``parts``.
     """
 
     kind: PhaseKind
@@ -70,6 +70,8 @@ class Phase:
     text: str
     causes: tuple[str, ...] = ()
     evidence: tuple[Evidence, ...] = field(default=(), compare=False)
+    labels: dict[str, str] = field(default_factory=dict, compare=False)  # ``ActedFault.option`` of its causes
+    parts: tuple[Phase, ...] = field(default=(), compare=False)
 
     @property
     def ms(self) -> float:
@@ -100,19 +102,26 @@ class Incident(Outage):
         """Those of all phases, the earliest first."""
         return tuple(dict.fromkeys(name for phase in self.phases for name in phase.causes))
 
+    @property
+    def _parts(self) -> list[Phase]:
+        """The phases as people see them: one that has parts gives way to those."""
+        return [part for phase in self.phases for part in phase.parts or [phase]]
+
     def measure_ms(self, *kinds: PhaseKind) -> float:
         """Return the length of all phases of some kinds."""
         return round(sum(phase.ms for phase in self.phases if phase.kind in kinds), 1)
 
     def describe(self) -> str:
         """Return one line on who was affected, when, and why. A single phase is appended if it adds something."""
-        first = self.phases[0].causes
-        clauses = {"due to": first, "prolonged by": [name for name in self.causes if name not in first]}
+        parts = self._parts
+        first = list(dict.fromkeys(parts[0].labels.get(name, name) for name in parts[0].causes))
+        labels = dict.fromkeys(part.labels.get(name, name) for part in parts for name in part.causes)
+        clauses = {"due to": first, "prolonged by": [label for label in labels if label not in first]}
         text = ", ".join(
             [super().describe(), *(f"{how} {enumerated(names)}" for how, names in clauses.items() if names)]
         )
-        if len(self.phases) == 1 and not (first and self.phases[0].kind is PhaseKind.FAULT):
-            text += f"; {self.phases[0].text}"
+        if len(parts) == 1 and not (first and parts[0].kind is PhaseKind.FAULT):
+            text += f"; {parts[0].text}"
         if self.only_asked:
             text += f"; the clients asked only {self.only_asked}"
         return text
@@ -122,8 +131,8 @@ class Incident(Outage):
 
     def format_among(self, incidents: Sequence[Incident]) -> str:
         """Return the first line and the phases in short. Phases shared with the cluster's ``incidents`` are merged."""
-        of_cluster = [phase for other in incidents if self.node and not other.node for phase in other.phases]
-        lines = _shorten(self.phases, of_cluster) if len(self.phases) > 1 else []
+        of_cluster = [phase for other in incidents if self.node and not other.node for phase in other._parts]
+        lines = _shorten(self._parts, of_cluster) if len(self._parts) > 1 else []
         if len(lines) > _MOST_PHASES:  # as under an intermittent fault
             totals = []
             for text, times in Counter(line.text for line in lines).items():
@@ -136,15 +145,15 @@ class Incident(Outage):
     def format_evidence(self) -> str:
         """Return the first line, and every phase with its facts."""
         lines = [self.describe()]
-        for phase in self.phases:
-            if len(self.phases) > 1:
+        for phase in self._parts:
+            if len(self._parts) > 1:
                 lines.append(f"  {phase}")
             lines += [f"{'':12}{each}" for each in phase.evidence]
         return "\n".join([*lines, *(f"  {each}" for each in self.remarks)])
 
     def to_json(self) -> dict[str, Any]:
         """Return the fields, with ``ms`` and the first line as ``text``."""
-        phases = [{**asdict(phase), "ms": phase.ms} for phase in self.phases]
+        phases = list(map(_format_phase, self.phases))
         row = {**asdict(self), "ms": self.ms, "text": self.describe(), "causes": self.causes, "phases": phases}
         if not self.remarks:
             del row["remarks"]
@@ -181,9 +190,14 @@ def _shorten(phases: Sequence[Phase], of_cluster: Sequence[Phase]) -> list[Phase
     return lines
 
 
+def _format_phase(phase: Phase) -> dict[str, Any]:
+    return {**asdict(phase), "ms": phase.ms, "parts": list(map(_format_phase, phase.parts))}
+
+
 def _read_phase(row: Mapping[str, Any]) -> Phase:
     evidence = tuple(Evidence(**each) for each in row.get("evidence", ()))
-    return Phase(PhaseKind(row["kind"]), row["start_s"], row["end_s"], row["text"], tuple(row["causes"]), evidence)
+    phase = Phase(PhaseKind(row["kind"]), row["start_s"], row["end_s"], row["text"], tuple(row["causes"]), evidence)
+    return replace(phase, labels=dict(row.get("labels", {})), parts=tuple(map(_read_phase, row.get("parts", ()))))
 
 
 def order_incidents(incidents: Iterable[Incident]) -> list[Incident]:

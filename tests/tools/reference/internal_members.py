@@ -8,6 +8,7 @@ INTERNAL_MEMBERS = {
     "Codec": "takes_rules can_forge speaks",
     "CodecTap": "rule_unit",
     "FramedTap": "data hole end",
+    "GrpcCalls": "encodings",
     # raftmon.faults
     "FaultKind": "asks_for_leader why_not unavailable check made",
     "FaultOption": "value check",
@@ -28,6 +29,7 @@ INTERNAL_MEMBERS = {
     # raftmon.systems
     "Topology": "star with_spares with_members",
     # raftmon.testing
+    "Phase": "labels",
     "Application": "__init__",
     "Load": "__init__ close check_progress restore_rules",
     "TestClients": "__init__",

@@ -156,7 +156,9 @@ def judge_pair(pair: Pair, incidents: Mapping[str, Sequence[Row]]) -> Iterator[M
         alone_ms = max(_measure_downtime_ms(first), _measure_downtime_ms(second))
         least_ms = max(2 * alone_ms, alone_ms + 3000 * pair.plans["both"].election_s)
         for row in (row for row in both if row["ms"] > least_ms):
-            told = " ".join([*row["causes"], *(phase["text"] for phase in row["phases"])])  # or said to be in force
+            told = " ".join(
+                [*row["causes"], row["text"], *(phase["text"] for phase in row["phases"])]
+            )  # or said to be in force
             if pair.first not in told or pair.second not in told:
                 yield Mistake("one of two causes is left out", f"alone {alone_ms:.0f} ms: {row['text']}")
 
@@ -173,10 +175,11 @@ def _judge_decoy(decoy: str, both: Sequence[Row], without: Sequence[Row]) -> Ite
     """A decoy may be blamed only if the outages grew by half of the time that it is blamed for, and by 0.5 s."""
     growth_ms = sum(row["ms"] for row in both) - sum(row["ms"] for row in without)
     for row in both:
-        own = [phase for phase in row["phases"] if decoy in phase["causes"]]
+        parts = [part for phase in row["phases"] for part in phase.get("parts") or [phase]]
+        own = [part for part in parts if decoy in (*part["causes"], *part.get("labels", {}).values())]
         if growth_ms >= max(LEAST_MS, sum(phase["ms"] for phase in own) / 2):
             continue
-        if decoy in row["phases"][0]["causes"]:
+        if parts[0] in own:
             yield Mistake("an outage is due to a decoy", row["text"])
         elif any(phase["ms"] > LEAST_MS for phase in own):
             yield Mistake("a decoy has a phase", row["text"])

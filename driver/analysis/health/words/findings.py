@@ -94,7 +94,7 @@ def _is_general_slowness(trouble: Trouble) -> bool:
 def quote_injections(injections: Sequence[ActedFault], most_chars: float = math.inf) -> str:
     """Return each injection with what it did. If that takes too many characters, return only the names."""
     text = "; ".join(dict.fromkeys(each.quote for each in injections))
-    return text if len(text) <= most_chars else enumerated(list(dict.fromkeys(each.name for each in injections)))
+    return text if len(text) <= most_chars else enumerated(list(dict.fromkeys(fault.label for fault in injections)))
 
 
 def _describe_effect(traffic: PeerTraffic, trouble: Trouble, fields: Mapping[str, object]) -> str:

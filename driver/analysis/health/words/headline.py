@@ -85,7 +85,7 @@ def _name_injections(assessment: Assessment) -> str:
     if lost := assessment.lost_quorum:  # the line is only about that period
         _, end_ns = assessment.traffic.to_ns(lost.period)
         injections = [each for each in injections if each.start_ns < end_ns]
-    names = list(dict.fromkeys(each.name for each in injections))
+    names = list(dict.fromkeys(fault.label for fault in injections))
     return f"raftmon injected {_join_first(names)}" if names else ""
 
 

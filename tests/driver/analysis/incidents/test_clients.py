@@ -162,5 +162,8 @@ def test_a_failover_without_messages_is_split(measure, monkeypatch, dial_ms, dis
 
     incident = measure(["read"], lambda _, _f, ms: 2000 <= ms < 6000 and "no", **known).incidents[0]
 
-    assert [(phase.kind, phase.text) for phase in incident.phases] == [("failover", text) for text in texts]
+    (failover,) = incident.phases
+    assert (failover.kind, failover.text, failover.ms) == ("failover", texts[-1], incident.ms)
+    assert [part.text for part in failover.parts or [failover]] == texts
+    assert all(text in str(type(incident).from_json(incident.to_json())) for text in texts)
     assert incident.describe().endswith("due to kill, prolonged by disk") == ("disk" in texts[-1])

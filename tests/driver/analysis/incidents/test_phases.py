@@ -401,7 +401,8 @@ def test_a_fault_on_messages_has_only_the_kind_of_its_own_rule():
 def test_a_rule_of_the_topology_has_the_name_of_its_option(owner, topology, name):
     window = {"name": "loss-1", "rule": "all loss 5%", "start_ns": 1, "stop_ns": None, "links": [], "hits": 9}
     counters = {"rule_windows": [window], "rule_owners": {"loss-1": owner}}
-    assert [fault.name for fault in list_faults({"config": {"topology": topology}}, RunLog(), counters)] == [name]
+    (fault,) = list_faults({"config": {"topology": topology}}, RunLog(), counters)
+    assert (fault.name, fault.label) == ("rule loss-1", name)
 
 
 @pytest.mark.parametrize(("options", "wait_ms"), [({}, 20), ({"delay": "2.5s"}, 2500), ({"delay": "300ms"}, 300)])
