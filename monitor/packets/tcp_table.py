@@ -284,8 +284,7 @@ class Consumer(Protocol):
 class Flow(NamedTuple):
     """One direction of a connection: its endpoints as text, and whether the capture has its first packet.
 
-    ``opener`` is true for the side that sent the SYN, or else the first captured packet. ``dialled_ns`` is the time of
-    the SYN, or 0 if that is not known.
+    ``opener`` is true for the side that sent the SYN, or else the first captured packet.
     """
 
     source: str
@@ -294,13 +293,11 @@ class Flow(NamedTuple):
     target_port: int
     opener: bool
     from_start: bool
-    dialled_ns: int = 0
 
     @property
     def reverse(self) -> Flow:
         """The other direction of the same connection."""
-        ends = (self.target, self.target_port, self.source, self.source_port)
-        return Flow(*ends, not self.opener, self.from_start, self.dialled_ns)
+        return Flow(self.target, self.target_port, self.source, self.source_port, not self.opener, self.from_start)
 
 
 class _Half(HalfStream):

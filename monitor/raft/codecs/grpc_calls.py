@@ -125,7 +125,12 @@ class GrpcCalls(Calls):
         super().__init__(out, client, server, joined=joined)
         self.types = _load_message_classes(self.descriptor)
         self.methods: dict[int, str] = {}
-        self.headers: dict[tuple[int, bool], dict[str, str]] = {}  # by the stream, and whether of its request
+        self._stream_headers: dict[tuple[int, bool], dict[str, str]] = {}  # by the stream, and whether of its request
+
+    @property
+    def encodings(self) -> dict[tuple[int, bool], str]:
+        """The ``grpc-encoding`` of each stream that states one, by its id and whether that of the request is meant."""
+        return {key: head["grpc-encoding"] for key, head in self._stream_headers.items() if "grpc-encoding" in head}
 
     def read(self, call: GrpcMessage, raw: bytes, channel: Channel, first: int, mark: int) -> None:
         """Decode a message and call ``emit(channel, …)``. Raises Malformed if it is not a message of the protocol."""
@@ -181,7 +186,7 @@ class _CallTap(FramedTap):
     def _read(self, message_class: Any, raw: bytes, first: int, mark: int) -> None:
         """Decompress and parse a message, and pass it to the codec with its first and last (``mark``) packet."""
         body = raw[_PREFIX_BYTES:]
-        headers = self._calls.headers.get((self._stream, self._request), {})
+        headers = self._calls._stream_headers.get((self._stream, self._request), {})
         is_compressed = raw[0]
         if is_compressed:
             if headers.get("grpc-encoding") != "gzip":
@@ -212,9 +217,9 @@ class _Messages(Http2Streams):
             calls.methods[stream] = fields[":path"]
             self._forget(stream)
 
-        if len(calls.headers) >= _MAX_STREAMS:
-            del calls.headers[next(iter(calls.headers))]
-        calls.headers[stream, self.request] = fields
+        if len(calls._stream_headers) >= _MAX_STREAMS:
+            del calls._stream_headers[next(iter(calls._stream_headers))]
+        calls._stream_headers[stream, self.request] = fields
 
     def body(self, stream: int, data: bytes, mark: int) -> None:
         if stream in self.calls.methods:
@@ -236,7 +241,7 @@ class _Messages(Http2Streams):
         if not self.request:
             self.calls.methods.pop(stream, None)
             for request in (True, False):
-                self.calls.headers.pop((stream, request), None)
+                self.calls._stream_headers.pop((stream, request), None)
 
     def _forget(self, stream: int) -> int:
         """Forget a call, and return the size of its unfinished message."""

@@ -73,7 +73,7 @@ class NamedGrpc(_NamedMessages, GrpcCalls):
 
     def read(self, call: GrpcMessage, raw: bytes, channel: Channel, first: int, mark: int) -> None:
         identity = (self.requests.stream, call.stream)
-        metadata = self.headers.get((call.stream, call.request), {})
+        metadata = self._stream_headers.get((call.stream, call.request), {})
         envelope = self._wrap(channel, call.method, identity, answers=not call.request, headers=metadata.items())
         self._pass_on(envelope, _convert_protobuf(call.message), channel, raw, first, mark)
 
