@@ -135,6 +135,12 @@ class _Evidence:
         return self.is_proven and all(len(rival.followers) > 1 for rival in self.rivals)
 
     @property
+    def has_separate_elections(self) -> bool:
+        """Whether two values each have an elected leader. The name of a sender or a receiver has several values too."""
+        led = [traffic for traffic in self.traffic.values() if traffic.asked and traffic.first_term]
+        return any(other.is_independent_of(led[0]) for other in led[1:])
+
+    @property
     def do_leaders_meet(self) -> bool:
         """Whether the rivals have one leader, or two that hear leaders. A partition may give one group two leaders."""
         leaders = {rival.reign[0] for rival in self.rivals}
@@ -235,7 +241,7 @@ class GroupFinder:
     def _update_doubt(self, group: str, clue: str, evidence: _Evidence) -> None:
         """Leave all rules undecided while the messages of one group look like those of several."""
         # A name such as range_id is reason enough, because idle groups may send no heartbeats.
-        has_groups = MAY_BE_GROUP.search(clue) and sum(bool(one.asked) for one in evidence.traffic.values()) > 1
+        has_groups = MAY_BE_GROUP.search(clue) and evidence.has_separate_elections
         is_in_doubt = bool(evidence.rivals or has_groups) and not evidence.is_ruled_out
         if is_in_doubt and clue == CONNECTION:
             has_better_advice = any((group, one) in self._inferences.doubts for one in self._clue_names if one != clue)
