@@ -110,7 +110,7 @@ def _find_inapplicable(arguments: argparse.Namespace, plan: RunPlan) -> Iterator
     if arguments.client:
         yield [*_OF_CLIENTS, "--shell"], "with --client"
         if config.workload in WORKLOADS:
-            yield ["--workload"], "with --client"
+            yield ["--workload"], "on what --client sends: it only chooses the checkers of that traffic"
         if config.client_hosts > len(config.instance_commands):
             yield ["--client-hosts"], "on the number of programs: --instances N runs --client on N hosts"
     if arguments.shell:
