@@ -481,12 +481,12 @@ def examine(
     return findings + [_make_report(probe, asking(probe), facts) for probe in optional]
 
 
-def examine_store(store: Path) -> list[ProbeReport]:
+def examine_store(store: Path, *, is_essential: bool) -> list[ProbeReport]:
     """Try a store, or the folder in which it would be made. Return a report for each probe."""
     folder = next(filter(os.path.exists, (store.absolute(), *store.absolute().parents)))
     probes = [HostProbe("disk", partial(_probe_disk, folder), essential=False)]
     if folder.is_dir() and os.access(folder, os.W_OK):  # otherwise the first probe warns
-        probes.append(HostProbe("store", partial(_probe_store, folder)))
+        probes.append(HostProbe("store", partial(_probe_store, folder), essential=is_essential))
     return [_make_report(probe, ask(probe), Facts.read()) for probe in probes]
 
 
