@@ -73,11 +73,6 @@ def parse_event(line: Mapping[str, Any]) -> RunEvent | None:
     return kind(**values)
 
 
-def list_event_names() -> list[str]:
-    """Return the names of all kinds."""
-    return list(_KINDS)
-
-
 # The phases of a run.
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.setup.util.events import list_event_names
+from raftmon.setup.util.events import _KINDS
 
 ROOT = Path(__file__).parents[2]
 SENTENCES = {"sentence", "anomaly", "finding", "blame", "remedy"}
@@ -81,7 +81,7 @@ def find_readers_of_counters(source: str) -> Iterator[int]:
 
 def find_event_names(source: str) -> Iterator[int]:
     """Yield the lines with a literal that is an event's name, or the prefix of the events about nodes."""
-    names = {*list_event_names(), "node "} - ORDINARY_WORDS
+    names = {*_KINDS, "node "} - ORDINARY_WORDS
     for number, line in enumerate(source.splitlines(), 1):
         if names.intersection(re.findall(r'"([^"]*)"', line)):
             yield number

@@ -370,9 +370,3 @@ class Cause(StrEnum):
         silences=False,
         is_slowness=True,
     )
-
-
-INDISTINGUISHABLE = frozenset(
-    frozenset((cause, other)) for cause in Cause for other in Cause if other in cause.traits.look_alikes
-)
-"""The pairs of causes that can produce the same packets at one capture point."""

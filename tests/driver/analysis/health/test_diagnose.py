@@ -9,12 +9,13 @@ from random import Random
 import pytest
 
 from raftmon.driver.analysis.health import diagnose
-from raftmon.driver.analysis.health.causes import INDISTINGUISHABLE, Cause
+from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.cli import main
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.view import RST, SYN
 from raftmon.monitor.recorder.message_sink import decode_capture
+from tests.driver.analysis.health.look_alikes import INDISTINGUISHABLE
 
 DATA = Path(__file__).parent / "data"
 NAMES = {f"10.77.{number}.2": f"n{number}" for number in range(1, 6)}

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from raftmon.driver.analysis.health.causes import INDISTINGUISHABLE, Cause
+from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Citation
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.symptoms.signs import Sign
@@ -19,6 +19,7 @@ from raftmon.driver.cli import main
 from raftmon.monitor.raft.database.reading import open_store
 from raftmon.monitor.raft.message import text_of
 from raftmon.monitor.recorder.message_sink import decode_capture
+from tests.driver.analysis.health.look_alikes import INDISTINGUISHABLE
 from tests.driver.analysis.health.test_incidents import incident
 
 READ_ONLY = re.compile(
