@@ -62,8 +62,8 @@ def show(table: Table, width: int | None = None) -> None:
         for column, column_width in zip(table.columns, widths, strict=True):
             column.width = column_width
         NeutralConsole(highlight=False, width=columns).print(table)
-    elif not _print_labels_above(table, columns):
-        _print_paragraphs(table)
+    else:
+        _print_wide_table(table, columns)
 
 
 def _fit_columns(table: Table, columns: int) -> list[int] | None:
@@ -85,21 +85,27 @@ def _fit_columns(table: Table, columns: int) -> list[int] | None:
     return widths
 
 
+def _print_wide_table(table: Table, columns: int) -> None:
+    """Print a table that is too wide, with its title and caption. Each heading is joined into one line."""
+    for column in table.columns:
+        column.header = str(column.header).replace("\n", " ")
+    if table.title:
+        print_wrapped(str(table.title))
+    if not _print_labels_above(table, columns):
+        _print_paragraphs(table)
+    if table.caption:
+        print_wrapped(str(table.caption))
+
+
 def _print_labels_above(table: Table, columns: int) -> bool:
     """Print each row's labels on one line, and its figures in columns on the next. Return False if they do not fit."""
     labels = [list(map(str, column.cells)) for column in table.columns if column.justify != "right"]
-    figures = [
-        [str(column.header).replace("\n", " "), *map(str, column.cells)]
-        for column in table.columns
-        if column.justify == "right"
-    ]
+    figures = [[str(column.header), *map(str, column.cells)] for column in table.columns if column.justify == "right"]
     widths = [max(map(cell_len, texts)) + _COLUMN_GAP for texts in figures]
     if len(figures) < _FEWEST_FIGURES or sum(widths) > columns:
         return False
 
     heading, *rows = ("".join(map(str.rjust, texts, widths)) for texts in zip(*figures, strict=True))
-    if table.title:
-        print(table.title)
     print(heading)
     for row, *names in zip(rows, *labels, strict=True):
         print_wrapped("  ".join(filter(None, names)))
@@ -109,8 +115,6 @@ def _print_labels_above(table: Table, columns: int) -> bool:
 
 def _print_paragraphs(table: Table) -> None:
     """Print each row's first cell, and below it the other cells with their headings."""
-    if table.title:
-        print(table.title)
     headings = [str(column.header) for column in table.columns[1:]]
     width = max(map(len, headings), default=0)
     for first, *cells in zip(*(column.cells for column in table.columns), strict=True):

@@ -261,6 +261,36 @@ def test_a_table_becomes_paragraphs_rather_than_cut_a_word(columns, rows):
     assert terminal.lines == rows
 
 
+_SHOW_FIGURES = """
+from rich.table import Column, Table
+from raftmon.driver.cli.console import show
+figures = [Column(heading, justify="right") for heading in ("longest\\noutage", "gap\\nafter\\nheal", "terms")]
+table = Table("", *figures, title="a title", caption="a caption", box=None, pad_edge=False)
+table.add_row("etcd(election_ms=1000)", "1.44 s", "0.10 s", "1")
+show(table)
+"""
+
+
+@pytest.mark.parametrize(
+    ("columns", "rows"),
+    [
+        (
+            40,
+            [
+                "  longest outage  gap after heal  terms",
+                "etcd(election_ms=1000)",
+                f"{'1.44 s':>16}{'0.10 s':>16}      1",
+            ],
+        ),
+        (30, ["etcd(election_ms=1000)", "  longest outage  1.44 s", "  gap after heal  0.10 s", "  terms           1"]),
+    ],
+)
+def test_a_table_that_is_too_wide_keeps_whole_headings_its_title_and_its_caption(columns, rows):
+    with Terminal([sys.executable, "-c", _SHOW_FIGURES], columns=columns) as terminal:
+        assert terminal.wait() == 0
+    assert terminal.lines == ["a title", *rows, "a caption"]
+
+
 _SHOW_SWEEP = """
 from raftmon.driver.cli.console import show
 from raftmon.driver.trials.sweep import _GROUP, summary_table
