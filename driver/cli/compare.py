@@ -1,11 +1,9 @@
-"""Run the same experiment on several systems and compare the client outages and Raft terms side by side.
+"""Compare settings or systems by their failovers and outages, and say which is faster.
 
-By default it runs three experiments of reckon (HAOC 2021) on etcd with and without pre-vote: a leader failure, a
-partial partition and an intermittent one. It draws their throughput, cuts and elections over time.
+By default it runs and draws three experiments of reckon (HAOC 2021) on etcd with and without pre-vote.
+With --scenarios it runs published experiments.
 
-With --scenarios it runs published experiments on each system (etcd, or etcd@3.5.30) and prints how long clients
-had no response, and what the messages show of terms and elections.
-
+raftmon compare --systems 'etcd(election_ms=1000),etcd(election_ms=500)' --repeat 7 -- --fault kill-leader
 raftmon compare --repeat 5 --svg reckon.svg
 raftmon compare --list
 raftmon compare --scenarios haoc21,quorum-loss --systems etcd@3.4.23,etcd@3.5.30,ovsdb --repeat 3
@@ -16,10 +14,10 @@ raftmon compare --systems etcd,etcd-pre-vote -- --fault full-partition --duratio
 from __future__ import annotations
 
 import argparse
-import csv
 import dataclasses
 import datetime
 import os
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -44,21 +42,21 @@ from raftmon.driver.scenarios.experiments.published import (
     contender,
     experiment,
 )
+from raftmon.driver.scenarios.experiments.ranking import METHOD, rank_failovers
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, list_compared_options
 from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, locate_comparison, observe_systems
-from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, list_axes, markdown
+from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, list_axes, markdown, spread
 from raftmon.driver.scenarios.experiments.throughput_figure import draw_throughput
-from raftmon.driver.storage.output_kinds import FIGURE
+from raftmon.driver.storage.output_kinds import COMPARISON_TABLE, FIGURE
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.matrix import Matrix, asked_system
-from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, InputError
+from raftmon.driver.trials.single_run import LEGEND, RunRow
+from raftmon.driver.trials.sweep import csv_text, exit_status
+from raftmon.driver.wrapping import print_wrapped
+from raftmon.setup.errors import EXIT_UNKNOWN, InputError
 
 DEFAULT_SYSTEMS = "etcd@3.4.23,etcd@3.5.30,nats@2.9.10,pysyncobj@0.3.17,zookeeper,ovsdb,dqlite,hashicorp-raft"
-_WHICH_FIGURE = (
-    "An outage is the whole cluster's, as in the run's summary. A gap is the longest time without a response in that "
-    "part of the run. Both include the clients' timeouts, so a failover may be shorter: see raftmon timeline."
-)
-_CSV_START = b"experiment,system,seed,"
+_WHICH_FIGURE = "A gap is the longest time without a response. Gaps and outages include the clients' timeouts."
 
 
 def compare_scenarios(arguments: argparse.Namespace) -> int:
@@ -158,7 +156,7 @@ def parser(options: CommandParser) -> None:
     options.lists_given_options = True
     options.add(
         "--systems LIST",
-        "systems, with commas (default: etcd-no-pre-vote,etcd-pre-vote; with --scenarios eight systems)",
+        "such as etcd@3.4.23,etcd(election_ms=500) (default: etcd-no-pre-vote,etcd-pre-vote; with --scenarios eight)",
     )
     options.add("--scenarios LIST", "published experiments, with commas, or all")
     options.add("--list", "list the published experiments")
@@ -229,18 +227,15 @@ def _print_experiments() -> None:
 def _plan_runs(arguments: argparse.Namespace) -> Matrix:
     """Return the user's run on each system if it has a fault, or else reckon's experiments. Raises InputError."""
     systems = _split_names(arguments.systems or "etcd-no-pre-vote,etcd-pre-vote")
-    if not systems or arguments.repeat < 1:
-        raise InputError("raftmon compare needs at least one system in --systems, and --repeat 1 or more")
-    options = arguments.options
-    if options and not options[0].startswith("-"):
+    if arguments.options and not arguments.options[0].startswith("-"):
         raise InputError(
-            f"{options[0]!r} is not an option of raftmon run: raftmon compare makes its runs itself. raftmon check "
-            "FILE checks a recorded history, raftmon serve shows two recorded runs side by side"
+            f"{arguments.options[0]!r} is not an option of raftmon run: raftmon compare makes its runs itself, from a "
+            "list such as --systems 'etcd,etcd(election_ms=500)'. raftmon serve shows two recorded runs side by side"
         )
     for name in systems:
         system_kind(asked_system(name).name)  # raises InputError for an unknown system
 
-    options = ("--start-timeout", f"{arguments.start_timeout:g}", *options)
+    options = ("--start-timeout", f"{arguments.start_timeout:g}", *arguments.options)
     matrix = Matrix(tuple(systems), repeat=arguments.repeat, seed=arguments.seed, options=options)
     given = make_run_parser().parse_args(arguments.options).given_options
     if "--fault" in given or "--replay" in given:
@@ -256,9 +251,8 @@ def _plan_runs(arguments: argparse.Namespace) -> Matrix:
 def _compare_systems(arguments: argparse.Namespace) -> int:
     """Make the same runs on each system, show the measurements, and return the exit status of the worst verdict."""
     matrix = _plan_runs(arguments)
-    old_table = arguments.csv.read_bytes() if arguments.csv and arguments.csv.is_file() else b""
-    if old_table and not old_table.startswith(_CSV_START):
-        raise InputError(f"--csv {arguments.csv} has other content, which would be lost: name a new file")
+    if arguments.csv is not None:
+        COMPARISON_TABLE.refuse_foreign(arguments.csv)
     check_store(arguments.store)
     for warning in check_matrix(matrix):
         say(f"raftmon compare: warning: {warning}")
@@ -267,22 +261,18 @@ def _compare_systems(arguments: argparse.Namespace) -> int:
     if arguments.json:
         print_json({system: _list_rounds([run for run in runs if run.system == system]) for system in matrix.systems})
     else:
-        for table in _make_observation_tables(runs):
-            show(table, 120)
+        _print_comparison(runs)
     for run in runs:
         for warning in run.warnings:
             say(f"{run.experiment} on {run.system}, seed {run.seed}: {warning}")
 
+    rows = [run.to_json() for run in runs]
     if arguments.csv is not None:
-        _write_csv(runs, arguments.csv)
+        arguments.csv.write_text(csv_text(rows, list(rows[0]), "\n"), "utf-8")
     figure = arguments.svg or locate_comparison(matrix, arguments.store) / "throughput.svg"
     figure.write_text(draw_throughput(runs), "utf-8")
     say(f"figure: {figure}")
-
-    verdicts = {run.observation.verdict for run in runs}
-    if verdicts == {"valid"}:
-        return 0
-    return EXIT_INVALID if "invalid" in verdicts else EXIT_UNKNOWN
+    return exit_status(rows, len(rows))
 
 
 def _list_rounds(runs: Sequence[ComparedRun]) -> list[dict[str, Any]]:
@@ -299,38 +289,32 @@ def _list_rounds(runs: Sequence[ComparedRun]) -> list[dict[str, Any]]:
     return rounds
 
 
-def _write_csv(runs: Sequence[ComparedRun], path: Path) -> None:
-    rows = [run.to_json() for run in runs]
-    with path.open("w", newline="", encoding="utf-8") as file:
-        writer = csv.DictWriter(file, list(rows[0]), lineterminator="\n")
-        writer.writeheader()
-        writer.writerows(rows)
-
-
-def _make_observation_tables(runs: Sequence[ComparedRun]) -> list[Table]:
-    """Return a table per experiment, with a row per run, grouped by system."""
-    groups: dict[str, dict[str, list[ComparedRun]]] = {}
+def _print_comparison(runs: Sequence[ComparedRun]) -> None:
+    """Print for each experiment a table with a row per system, and which system fails over faster."""
+    experiments: dict[str, dict[str, list[RunRow]]] = {}
     for run in runs:
-        groups.setdefault(run.experiment, {}).setdefault(run.system, []).append(run)
+        experiments.setdefault(run.experiment, {}).setdefault(run.system, []).append(run.row)
 
-    times = ("longest\noutage", "gap\nafter\nheal", "gap\nbefore\nfault")
-    tables = []
-    for name, by_system in groups.items():
-        table = _make_table(("run", "verdict", *times, "new\nterms", "terms\nwhile\ncut", "new\nleaders"))
+    for name, by_system in experiments.items():
+        table = _make_table(("runs with\nfailover", "failover (ms)", "outage (ms)", "new\nterms"))
         table.title = COMPARED.get(name)
-        for system, repeats in by_system.items():
-            for number, run in enumerate(repeats, 1):
-                table.add_row(system if number == 1 else "", str(number), *_format_figures(run))
-        tables.append(table)
-    tables[-1].caption = _WHICH_FIGURE
-    return tables
+        for system, rows in by_system.items():
+            table.add_row(*_format_runs(system, rows))
+        show(table, 120)
+        if len(by_system) > 1:
+            failovers = {system: [row.longest_failover_ms for row in rows] for system, rows in by_system.items()}
+            print_wrapped(rank_failovers(failovers, len(experiments)))
+        print()
+    print_wrapped(f"{LEGEND} Ranges are in parentheses. {METHOD}")
 
 
-def _format_figures(run: ComparedRun) -> Iterator[str]:
-    observed = run.observation
-    yield observed.verdict
-    outage_ms = run.row.outage_ms
-    yield qualify(f"{outage_ms / 1000:.2f} s", at_least=run.row.outage_at_least) if outage_ms else "none"
-    yield qualify(f"{observed.outage_at_heal_ms / 1000:.2f} s", at_least=observed.outage_at_least)
-    yield f"{observed.longest_gap_before_ms / 1000:.2f} s"
-    yield from map(str, (observed.term_jump, observed.cut_off_terms, len(run.course.leaders_s)))
+def _format_runs(system: str, rows: Sequence[RunRow]) -> Iterator[str]:
+    """Yield the cells of a system's row. Its name is followed by the verdicts other than *valid*."""
+    verdicts = Counter(row.verdict for row in rows if row.verdict != "valid")
+    yield ", ".join([system, *(f"{count} {verdict}" for verdict, count in verdicts.items())])
+    failovers_ms = [row.longest_failover_ms for row in rows if row.longest_failover_ms is not None]
+    yield f"{len(failovers_ms)} of {len(rows)}"
+    yield spread(failovers_ms, style=".0f")
+    outages = spread([row.outage_ms or 0 for row in rows], style=".0f")
+    yield qualify(outages, at_least=any(row.outage_at_least for row in rows))
+    yield spread([row.terms for row in rows if row.terms is not None])

@@ -63,7 +63,14 @@ def show(table: Table, width: int | None = None) -> None:
             column.width = column_width
         NeutralConsole(highlight=False, width=columns).print(table)
     else:
-        _print_wide_table(table, columns)
+        for column in table.columns:
+            column.header = str(column.header).replace("\n", " ")  # both layouts give a heading one line
+        if table.title:
+            print_wrapped(str(table.title))
+        if not _print_labels_above(table, columns):
+            _print_paragraphs(table)
+        if table.caption:
+            print_wrapped(str(table.caption))
 
 
 def _fit_columns(table: Table, columns: int) -> list[int] | None:
@@ -83,18 +90,6 @@ def _fit_columns(table: Table, columns: int) -> list[int] | None:
         if narrow := [index for index, width in enumerate(widths) if width < wanted[index]]:
             widths[min(narrow, key=lambda index: widths[index])] += 1
     return widths
-
-
-def _print_wide_table(table: Table, columns: int) -> None:
-    """Print a table that is too wide, with its title and caption. Each heading is joined into one line."""
-    for column in table.columns:
-        column.header = str(column.header).replace("\n", " ")
-    if table.title:
-        print_wrapped(str(table.title))
-    if not _print_labels_above(table, columns):
-        _print_paragraphs(table)
-    if table.caption:
-        print_wrapped(str(table.caption))
 
 
 def _print_labels_above(table: Table, columns: int) -> bool:

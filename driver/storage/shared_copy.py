@@ -36,7 +36,7 @@ _FILES_WITH_OPERATIONS = ("history.jsonl", "applications.jsonl", STORES)
 _PLAIN_RESULTS = (
     "valid", "verdicts", "config", "began_ns", "ended_ns", "interrupted", "disturbed", "faults", "rule_windows",
     "outages", "monitor", "operations", "latency_ms", "leader_before", "leader_after", "connection_waits",
-    "node_outages",
+    "node_outages", "longest_failover_ms",
 )  # fmt: skip
 _OPERATIONS_WITHOUT_DATA = ("noop", "conf_change", "compaction", "alarm", "lease_", "cluster_", "downgrade_")
 _MEMBER_KEYS = ("/0/members/", "/0/version")

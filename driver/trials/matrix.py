@@ -111,7 +111,7 @@ class Matrix:
         for field in LISTS:
             values = getattr(self, field)
             if not values:
-                raise InputError(f"the sweep's list of {field} is empty: name at least one")
+                raise InputError(f"the list of {field} is empty: name at least one")
             if len(set(values)) < len(values):
                 raise InputError(
                     f"the sweep's list of {field} has an entry twice: use --repeat for more runs of a cell"

@@ -16,6 +16,7 @@ from typing import Any, Protocol
 
 import orjson
 
+from raftmon.driver.histories.outages import OUTAGE_MS
 from raftmon.driver.storage.older_runs import upgrade_results
 from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
 from raftmon.setup.process.python_child import end_with_parent, how_it_ended, module_command
@@ -39,8 +40,15 @@ COLUMNS: dict[str, type] = {
     "call_p50_ms": float,
     "call_p99_ms": float,
     "unsent": int,
+    "longest_failover_ms": float,
 }
 """The fields of ``RunRow`` that tables store, with their types."""
+
+LEGEND = (
+    "Figures are medians. A run counts with its longest failover (from a leader's last majority to the next leader's "
+    f"first commit) and its longest outage (0 if under {OUTAGE_MS:.0f} ms), which includes the clients' timeouts."
+)
+"""The legend of tables with ``longest_failover_ms`` and ``outage_ms``."""
 
 _GRACE_S = 15.0
 _MAX_ERROR_CHARS = 1000
@@ -71,6 +79,8 @@ class RunRow:
     """The longest time without an answer."""
     outage_at_least: bool | None = None
     """Whether ``outage_ms`` is a lower bound, because an outage had not ended when the clients stopped."""
+    longest_failover_ms: float | None = None
+    """From a leader's last majority to the next leader's first commit. Also None if the messages show no failover."""
     terms: int | None = None
     """The increase of the term from before the clients' work to after it."""
     disturbed: bool | None = None
@@ -177,6 +187,7 @@ def row_of(results: Mapping[str, Any]) -> RunRow:
         unsent=clients.get("unsent"),
         outage_ms=max((outage.get("ms", 0.0) for outage in outages), default=0.0) if "outages" in results else None,
         outage_at_least=any(outage.get("at_least") for outage in outages) if "outages" in results else None,
+        longest_failover_ms=results.get("longest_failover_ms"),
         terms=term_after - term_before if term_before and term_after else None,
         disturbed=bool(monitor.get("disturbed")) and results.get("valid") == "unknown",
         path=results.get("path"),

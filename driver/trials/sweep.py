@@ -32,13 +32,13 @@ from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.run_folder import RunFolder, check_name, json_object
 from raftmon.driver.trials.campaign import Workers
 from raftmon.driver.trials.matrix import Cell, Matrix
-from raftmon.driver.trials.single_run import COLUMNS, RunRow, find_median_outage, row_of
+from raftmon.driver.trials.single_run import COLUMNS, LEGEND, RunRow, find_median_outage, row_of
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
 from raftmon.setup.util.format_versions import check_format, keep_copy
 from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
 from raftmon.setup.util.shell_commands import find_option_values
 
-LEDGER_FORMAT = 3
+LEDGER_FORMAT = 4
 """The ``user_version`` of the database. In the first releases it was 0, with the same columns."""
 CELL_COLUMNS: tuple[str, ...] = ("number", "system", "workload", "fault", "topology", "nodes", "seed")
 _OLDER_COLUMN = {"history_ok": "ok", "call_p50_ms": "p50_ms", "call_p99_ms": "p99_ms"}
@@ -298,6 +298,7 @@ _MEDIANS = (
     ("history_ok", "{:,.0f}"),
     ("call_p50_ms", "{:.1f} ms"),
     ("call_p99_ms", "{:.1f} ms"),
+    ("longest_failover_ms", "{:,.0f} ms"),
     ("outage_ms", "{:,.0f} ms"),
     ("terms", "{:g}"),
 )
@@ -312,24 +313,23 @@ def summary_table(rows: Sequence[dict[str, Any]]) -> Table:
 
     # Only parameters that differ between runs get a column.
     varying = [name for name in _GROUP if len({row[name] for row in rows}) > 1] or ["system"]
-    table = Table(box=None, pad_edge=False, header_style="dim")
+    table = Table(caption=LEGEND, caption_justify="left", box=None, pad_edge=False, header_style="dim")
     for name in varying:
         table.add_column(name, overflow="fold")
     seen_verdicts = [verdict for verdict in _VERDICTS if any(row["verdict"] == verdict for row in rows)]
-    for name in (*seen_verdicts, "ok", "p50", "p99", "outage", "terms"):
+    for name in (*seen_verdicts, "ok", "p50", "p99", "failover", "outage", "terms"):
         table.add_column(name, justify="right")
     figures = list(_MEDIANS)
     if any(row.get("unsent") for row in rows):
         table.add_column("not sent", justify="right")
         figures.append(("unsent", "{:,.0f}"))
 
-    for key, rows_of_cell in groups.items():
+    for rows_of_cell in groups.values():
         medians = [_format_median(rows_of_cell, name, template) for name, template in figures]
         if any(text.endswith("*") for text in medians):
-            table.caption = "* without the final reads, and from the planned start"
+            table.caption = f"{LEGEND}\n* without the final reads, and from the planned start"
 
-        parameters = dict(zip(_GROUP, key, strict=True))
-        labels = [str(parameters[name]) for name in varying]
+        labels = [str(rows_of_cell[0][name]) for name in varying]
         verdicts = [row["verdict"] for row in rows_of_cell]
         counts = [str(verdicts.count(verdict) or "–") for verdict in seen_verdicts]
         table.add_row(*labels, *counts, *medians)
@@ -345,10 +345,10 @@ def _format_median(rows: Sequence[Mapping[str, Any]], name: str, template: str) 
     return "–"
 
 
-def csv_text(rows: Sequence[dict[str, Any]]) -> str:
-    """Return all rows as CSV (RFC 4180), with a header."""
+def csv_text(rows: Sequence[dict[str, Any]], names: Sequence[str] = NAMES, line_end: str = "\r\n") -> str:
+    """Return the columns ``names`` of all rows as CSV (RFC 4180), with a header."""
     text = io.StringIO()
-    writer = csv.DictWriter(text, NAMES, extrasaction="ignore")
+    writer = csv.DictWriter(text, names, extrasaction="ignore", lineterminator=line_end)
     writer.writeheader()
     writer.writerows(rows)
     return text.getvalue()

@@ -105,7 +105,8 @@ class Results:
     - ``sentences`` state the verdict, and ``reasons`` why it is *unknown*, or other problems.
     - ``notes`` are those of the sentences that no checker wrote: limits of what was checked.
     - ``checkers`` has ``Result.as_json`` by name.
-    - For ``operations`` and ``latency_ms`` see ``statistics``. ``outages`` are those of the whole cluster.
+    - For ``operations``, ``latency_ms`` and ``longest_failover_ms`` see ``statistics``.
+    - ``outages`` are those of the whole cluster.
     - ``incidents`` has ``Incident.to_json``. It is None in runs of earlier releases. In ``write_incidents``, only
       the writes failed.
     - ``monitor`` is the content of ``monitor.json``, or None. ``config`` is ``RunConfig.to_json``.
@@ -141,6 +142,7 @@ class Results:
     node_outages: list[OutageRow] = field(default_factory=list)
     incidents: list[dict[str, Any]] | None = None
     write_incidents: list[dict[str, Any]] = field(default_factory=list)
+    longest_failover_ms: float | None = None
 
     def details(self, checker: str) -> dict[str, Any]:
         """Return the details of a checker's result. Empty if the checker did not run."""

@@ -73,6 +73,7 @@ class ComparedRun:
             "unsent": self.row.unsent,
             "warnings": "; ".join(self.warnings),
             "path": self.row.path,
+            "longest_failover_ms": self.row.longest_failover_ms,
         }
 
 

@@ -29,17 +29,17 @@ def by_cell(rows: Iterable[ExperimentResult]) -> Cells:
     return cells
 
 
-def spread(values: Sequence[float], *, seconds: bool = False) -> str:
-    """Format the median, with the range if the values differ: ``1.9 (1.2 to 2.4)``. ``seconds``: convert ms to s."""
+def spread(values: Sequence[float], *, seconds: bool = False, style: str = "g") -> str:
+    """Format the median, with the range if the values differ: ``1.9 (1.2–2.4)``. ``seconds``: convert ms to s."""
+    if not values:
+        return "–"
     numbers = (statistics.median(values), min(values), max(values))
-    median, lowest, highest = (f"{number / 1000:.1f}" if seconds else f"{number:g}" for number in numbers)
-    return median if lowest == highest else f"{median} ({lowest} to {highest})"
+    median, lowest, highest = (f"{number / 1000:.1f}" if seconds else f"{number:{style}}" for number in numbers)
+    return median if lowest == highest else f"{median} ({lowest}–{highest})"
 
 
 def cell(runs: Sequence[Measurements], name: str) -> str:
     """Format one measure of several runs for a table."""
-    if not runs:
-        return "–"
     text = spread([getattr(run, name) for run in runs], seconds=name.endswith("_ms"))
     if name == "whole_outage_ms":
         return qualify(text, at_least=any(run.is_lower_bound for run in runs))

@@ -65,6 +65,7 @@ def test_run_refuses(words: list[str], sentence: str, capsys: pytest.CaptureFixt
     ("words", "sentence"),
     [
         (["nonsense.bin"], "'nonsense.bin' is not an option of raftmon run: raftmon compare makes its runs itself"),
+        (["etcd", "nats"], "from a list such as --systems 'etcd,etcd(election_ms=500)'"),
         (["--systems", "memory,oracle"], "unknown system 'oracle'"),
         (
             ["--systems", "memory", "--", "--fault", "kill-everything"],

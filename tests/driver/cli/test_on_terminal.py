@@ -295,7 +295,7 @@ _SHOW_SWEEP = """
 from raftmon.driver.cli.console import show
 from raftmon.driver.trials.sweep import _GROUP, summary_table
 figures = {"verdict": "valid", "history_ok": 1234, "call_p50_ms": 2.5, "call_p99_ms": 120}
-figures |= {"outage_ms": 1600, "terms": 1}
+figures |= {"longest_failover_ms": 1100, "outage_ms": 1600, "terms": 1}
 cells = [(system, fault) for system in ("etcd", "nats") for fault in ("none", FAULT)]
 show(summary_table([dict.fromkeys(_GROUP) | figures | {"system": system, "fault": fault} for system, fault in cells]))
 """
@@ -308,7 +308,8 @@ show(summary_table([dict.fromkeys(_GROUP) | figures | {"system": system, "fault"
 def test_the_figures_of_a_sweep_stand_in_columns(fault, lines_per_row):
     with Terminal([sys.executable, "-c", f"FAULT = {fault!r}{_SHOW_SWEEP}"], columns=80) as terminal:
         assert terminal.wait() == 0
-    assert len(terminal.lines) == 1 + 4 * lines_per_row, terminal.text
+    assert terminal.lines[1 + 4 * lines_per_row].startswith("Figures are medians."), terminal.text
+    assert terminal.text.count("1,100 ms") == 4
     assert len({line.index("1,600 ms") for line in terminal.lines if "1,600 ms" in line}) == 1
     assert terminal.overflows == []
 

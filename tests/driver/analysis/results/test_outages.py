@@ -10,10 +10,10 @@ from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
 from raftmon.driver.analysis.report.timeline import _bin_operations
 from raftmon.driver.analysis.results import outages
 from raftmon.driver.analysis.results.results import RunFacts
-from raftmon.driver.analysis.results.statistics import work_ended_ns
+from raftmon.driver.analysis.results.statistics import measure_longest_failover_ms, work_ended_ns
 from raftmon.driver.analysis.timeline import _list_cuts
 from raftmon.driver.histories.history import History
-from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.histories.operation import NEVER, Operation, Outcome
 from raftmon.driver.histories.outages import read_requests
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import ClientsStalled, NodeStarted, NodeStopped, RuleSignalled
@@ -105,6 +105,27 @@ def test_the_failover_does_not_depend_on_the_clients(measure, facts, wait_ms, ou
     (row,) = account.outages
     assert (row["ms"], row["failover_ms"], "timeout_ms" in row) == (outage_ms, 760, wait_ms == 2000)
     assert [each.node for each in account.incidents] == [None]
+
+
+@pytest.mark.parametrize(
+    ("stops_ms", "commits_ms", "longest_ms"),
+    [
+        pytest.param([None], [-500], None, id="none"),
+        pytest.param([2000, None], [-500, 2300], 300, id="shorter than any outage"),
+        pytest.param([2000, 5000, None], [-500, 2900, 5400], 900, id="several"),
+        pytest.param([2000, 2600, None], [-500, None, 3500], 1500, id="over a leader that committed nothing"),
+        pytest.param([2000, 5000], [-500, 2900], None, id="the last one never ended"),
+        pytest.param([-3000, 9500, None], [-4000, -500, 9900], None, id="outside the work"),
+        pytest.param([-50, 8800, None], [-500, 300, 9900], 1100, id="across its ends"),
+        pytest.param([], [], None, id="no messages"),
+    ],
+)
+def test_the_longest_failover_lasts_from_a_last_majority_to_the_next_commit(stops_ms, commits_ms, longest_ms):
+    tenures = [Tenure("n1", term, 0, NEVER if ms is None else ms * MS, ()) for term, ms in enumerate(stops_ms, 2)]
+    commits_ns = {term: ms * MS for term, ms in enumerate(commits_ms, 2) if ms is not None}
+    raft = RaftAccount(tenures=tenures, first_commits_ns=commits_ns)
+    assert measure_longest_failover_ms(Account(raft=raft), FACTS) == longest_ms
+    assert measure_longest_failover_ms(Account(raft=raft, has_gaps=True), FACTS) is None
 
 
 @pytest.mark.parametrize(("up_ms", "wait_ms", "nodes"), [(1860, 2000, []), (3100, 100, ["n3"])])

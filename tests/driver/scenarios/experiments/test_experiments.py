@@ -143,7 +143,7 @@ def test_a_csv_file_gives_back_what_was_written():
 
 
 def test_a_cell_is_a_median_with_its_spread():
-    assert spread([1500.0, 2500.0, 1600.0], seconds=True) == "1.6 (1.5 to 2.5)"
+    assert spread([1500.0, 2500.0, 1600.0], seconds=True) == "1.6 (1.5–2.5)"
     assert spread([3]) == "3"
 
 

@@ -1,0 +1,105 @@
+"""The sentence on which setting fails over faster: its words, its false alarms, and its power."""
+
+import itertools
+import math
+import random
+
+import pytest
+
+from raftmon.driver.scenarios.experiments.ranking import rank_failovers
+
+pytestmark = pytest.mark.slow
+FAST = [450, 500, 550, 600, 650, 700]
+SLOW = [1100, 1150, 1200, 1250, 1300, 1350]
+OPEN = "and more are needed: use --repeat"
+
+
+def draw_failover(rng, timeout_ms=1000):
+    """Return the time until the first of two followers campaigns. One election of ten fails, and another follows."""
+    failover_ms = min(rng.uniform(timeout_ms, 2 * timeout_ms) for _ in range(2))
+    return failover_ms + (draw_failover(rng, timeout_ms) if rng.random() < 0.1 else 0)
+
+
+def draw_ticks(rng):
+    return draw_failover(rng, 500) // 100 * 100
+
+
+def draw_or_miss(rng):
+    return draw_failover(rng) if rng.random() < 0.9 else None
+
+
+def names_a_winner(by_system, experiments=1):
+    return "faster than" in rank_failovers(by_system, experiments)
+
+
+@pytest.mark.parametrize(
+    ("by_system", "sentence"),
+    [
+        ({"a": SLOW[:4], "b": FAST[:4]}, "b fails over faster than a"),
+        ({"a": SLOW[:1], "b": FAST[:1]}, f"these runs cannot tell which fails over faster, {OPEN} 4 at least"),
+        ({"a": SLOW[:3], "b": FAST[:3]}, f"these runs cannot tell which fails over faster, {OPEN} 6 at least"),
+        ({"a": [500] * 6, "b": [500] * 6}, f"these runs cannot tell which fails over faster, {OPEN} 12 at least"),
+        (
+            {"a": FAST, "b": SLOW, "c": [2 * ms for ms in SLOW]},
+            "a fails over faster than b and c; b fails over faster than c",
+        ),
+        (
+            {"a": FAST, "b": SLOW, "c": SLOW},
+            f"a fails over faster than b and c; these runs cannot tell the other pairs apart, {OPEN} 12 at least",
+        ),
+        ({"a": FAST, "b": [None] * 6}, "the messages of b show no failover to compare"),
+        (
+            {"a": FAST, "b": SLOW, "c": [None] * 6},
+            "a fails over faster than b; the messages of c show no failover to compare",
+        ),
+    ],
+)
+def test_the_sentence_says_what_the_runs_show(by_system, sentence):
+    assert rank_failovers(by_system) == f"Result: {sentence}."
+
+
+@pytest.mark.parametrize(("systems", "experiments", "fewest"), [("ab", 1, 4), ("ab", 3, 5), ("abcd", 1, 5)])
+def test_the_advised_runs_are_the_fewest_that_can_tell(systems, experiments, fewest):
+    def separate(runs):
+        return {name: [1000 * rank + run for run in range(runs)] for rank, name in enumerate(systems, 1)}
+
+    assert f"--repeat {fewest} at least" in rank_failovers(separate(1), experiments)
+    assert names_a_winner(separate(fewest), experiments)
+    assert not names_a_winner(separate(fewest - 1), experiments)
+
+
+@pytest.mark.parametrize(
+    ("faster", "slower"),
+    [([450, 500, 550, 1100], SLOW[:4]), ([450, 500, 550, None], SLOW[:4]), (FAST[:4], [1100, 1150, 1200, None])],
+)
+def test_a_tie_or_a_run_without_a_failover_counts_against_a_difference(faster, slower):
+    assert not names_a_winner({"a": faster, "b": slower})
+
+
+@pytest.mark.parametrize("runs", [3, 4, 5, 6])
+def test_at_most_one_in_twenty_of_all_orders_of_the_runs_names_a_winner(runs):
+    """With equal settings, each order is equally likely, whatever the distribution."""
+    failovers = set(range(1, 2 * runs + 1))
+    orders = ({"a": own, "b": list(failovers - set(own))} for own in itertools.combinations(failovers, runs))
+    assert sum(map(names_a_winner, orders)) <= math.comb(2 * runs, runs) / 20
+
+
+@pytest.mark.parametrize("draw", [draw_failover, draw_ticks, draw_or_miss])
+@pytest.mark.parametrize(("systems", "experiments"), [("ab", 1), ("abc", 1), ("abcd", 1), ("ab", 3)])
+def test_equal_settings_are_called_different_in_at_most_one_comparison_of_twenty(draw, systems, experiments):
+    rng = random.Random(1)
+
+    def raises_false_alarm(runs):
+        drawn = [{name: [draw(rng) for _ in range(runs)] for name in systems} for _ in range(experiments)]
+        return any(names_a_winner(by_system, experiments) for by_system in drawn)
+
+    sizes = [4, 5, 7, 10] * 100
+    assert sum(map(raises_false_alarm, sizes)) <= len(sizes) / 20
+
+
+def test_the_guides_seven_runs_usually_tell_500_ms_from_1000_ms():
+    rng = random.Random(1)
+    comparisons = ({str(ms): [draw_failover(rng, ms) for _ in range(7)] for ms in (1000, 500)} for _ in range(300))
+    sentences = list(map(rank_failovers, comparisons))
+    assert sentences.count("Result: 500 fails over faster than 1000.") >= 0.9 * len(sentences)
+    assert "Result: 1000 fails over faster than 500." not in sentences
