@@ -44,8 +44,6 @@ class Engine(Generic[Case, Result]):
     cancel_trials: Callable[[], None] = lambda: None
     """Ends the trials for which other threads wait, after an interruption or an error."""
     progress_s: float = 10.0
-    execute: Callable[[Case], Result] | None = None
-    """Has a worker call the search's ``execute``. By default, the engine's threads call it."""
     count_workers: Callable[[], int] | None = None
     """Returns the current number of workers, at least 1, if they join and leave. ``lanes`` then follows it."""
 
@@ -54,7 +52,6 @@ class Engine(Generic[Case, Result]):
         self.backlog = Backlog(self.search.is_explained)
         self.began_at = 0.0
         self.cancelled = False
-        self._execute = self.execute or self.search.execute
         self._cause_of_last_skip: BaseException | None = None
         self._ends_at = 0.0
         self._last_progress_at = 0.0
@@ -187,7 +184,7 @@ class Engine(Generic[Case, Result]):
             case = self.search.generate(slot)
 
         try:
-            outcome = self._execute(case)
+            outcome = self.search.execute(case)
         except TrialSkipped as skip:
             self._cause_of_last_skip = skip.__cause__
             return
@@ -202,7 +199,7 @@ class Engine(Generic[Case, Result]):
     def _rerun(self, original: Candidate[Case, Result]) -> None:
         """Execute a candidate without the causes of earlier findings. If it then passes, it was a duplicate."""
         case = self.search.without_known_causes(original)
-        outcome = self._execute(case)
+        outcome = self.search.execute(case)
 
         with self._changed:
             candidate = self.search.observe(Trial(original.number, case, outcome, original.after_s, is_rerun=True))
@@ -279,7 +276,7 @@ class Engine(Generic[Case, Result]):
         """Confirm and shrink a failure, and report it. If it is postponed, queue it again. Raises Dismissed."""
         turn = self._plan_turn(candidate)
         if self.triage is None:
-            triage = Triage(self.search, candidate, turn, self._execute)
+            triage = Triage(self.search, candidate, turn)
         else:
             triage = self.triage(candidate, turn)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, Generic
 
@@ -39,17 +39,10 @@ class Triage(Generic[Case, Result]):
     shrinks = True
     """Whether a repeatable finding is shrunk and verified."""
 
-    def __init__(
-        self,
-        search: Search[Case, Result],
-        candidate: Candidate[Case, Result],
-        turn: Turn,
-        execute: Callable[[Case], Result] | None = None,
-    ) -> None:
+    def __init__(self, search: Search[Case, Result], candidate: Candidate[Case, Result], turn: Turn) -> None:
         self.search = search
         self.turn = turn
         self.finding = Finding(candidate, candidate.case, candidate.result, candidate.sentence)
-        self._execute_case = execute or search.execute
         self._shrink_ends_at = 0.0
 
     @property
@@ -85,7 +78,7 @@ class Triage(Generic[Case, Result]):
         failures: list[tuple[Case, Result, str]] = []
 
         def still_fails(case: Case) -> Case | None:
-            result = self._execute_case(case)
+            result = self.search.execute(case)
             sentence = self.search.failure(result)
             if sentence is None:
                 return None
@@ -120,7 +113,7 @@ class Triage(Generic[Case, Result]):
 
     def attempt(self, case: Case) -> Repeats | bool:
         """Run one repeat. Return whether the failure showed, or the counts if a case holds several repeats."""
-        return self.search.failure(self._execute_case(case)) is not None
+        return self.search.failure(self.search.execute(case)) is not None
 
     def must_stop_repeating(self) -> bool:
         """Whether to omit the remaining repeats. This is asked after each repeat."""
