@@ -59,17 +59,6 @@ KNOWN_BUGS = (
         fixed_source="https://github.com/nats-io/nats-server/commit/244dda809cadf1deff33d08821696ba42b85cba5",
         signature=Signature(("register",), ("double-cas", IGNORED_CONDITION)),
     ),
-    KnownBug(
-        "https://github.com/nats-io/nats-server/pull/7774",
-        name="nats-reused-group",
-        title="a stream that is scaled to one replica and back begins a new log under the old group's name",
-        since="2.2",
-        fixed_in=("2.12.10", "2.14.0"),
-        fixed_source="https://github.com/nats-io/nats-server/commit/11940cea32f4c1dca86087fda2ff162959993b60",
-        after=[Precondition.SCALE_UP],
-        signature=Signature(RAFT_CHECKERS, ("commit_monotonic", "log_matching")),
-        has_scenario=False,
-    ),
     # A stream's leader has a plain subscription to its subjects (subscribeInternal in server/stream.go). So while a
     # deposed leader has not stepped down, both leaders get each publish, and both respond. A client takes the first
     # response, which may be the old leader's refusal. Seen on 2.15.1; we know of no report.

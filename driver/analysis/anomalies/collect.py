@@ -61,7 +61,6 @@ _MAY_ANSWER_APPEND = """EXISTS (
         AND (sent.delivered IS NOT 0 OR sent.action IN ('delay', 'hold'))
 )"""
 """A response may have the index at which the follower's log ended before the append that it acknowledges."""
-_BEGINS_WITH_SNAPSHOT = "id IN (SELECT message FROM entries WHERE log_index = 1 AND operation = 'snapshot')"
 _GROUP_OF_VIOLATION = "SELECT min(grp) FROM violations WHERE sentence = ?"
 _ENTRY_OF = itemgetter("log_index", "term", "position")
 _OF_KEY = """(e.key IN (SELECT value FROM json_each(?4))
@@ -149,7 +148,6 @@ def collect(
         defragmented_ns=find_first_defragmentation_ns(log),
         snapshot_ns=find_first_message_ns(wire, "kind = 'MsgSnap'"),
         shard=shard,
-        scaled_up_ns=find_first_message_ns(wire, _BEGINS_WITH_SNAPSHOT),
     )
 
 

@@ -209,8 +209,7 @@ class AnomalyEvidence:
 
     ``revocation`` ended the anomaly's lease too early. ``aborted`` is an earlier transaction with writes that failed at
     a read. ``compacted_ns`` and ``defragmented_ns`` are when the run's first compaction and defragmentation began,
-    and ``snapshot_ns`` is when its first snapshot was sent. ``scaled_up_ns`` is when a log first began with a snapshot.
-    ``shard`` is the Raft group of ``key``, if there are many.
+    and ``snapshot_ns`` is when its first snapshot was sent. ``shard`` is the Raft group of ``key``, if there are many.
     """
 
     checker: str
@@ -243,7 +242,6 @@ class AnomalyEvidence:
     compacted_ns: int = NEVER
     defragmented_ns: int = NEVER
     snapshot_ns: int = NEVER
-    scaled_up_ns: int = NEVER
     shard: str = ""
 
     @property

@@ -15,7 +15,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftmon.driver.analysis.anomalies.evidence import AnomalyEvidence
-from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.stored_results import KnownBugRow
 from raftmon.setup.binaries.servers import spec_of
@@ -47,7 +46,6 @@ class Precondition(enum.Enum):
     ABORTED_TRANSACTION = "a transaction with writes that failed at a read"
     REVOCATION_BY_PAUSED_LEADER = "a lease that a former leader revoked after its pause"
     TWO_LEADERS = "two nodes that led at once"
-    SCALE_UP = "a log that began with a snapshot, because a single replica got peers"
     EMPTY_NODE = "a node that began on other data, such as a new member, between the messages"
     NO_RESTART = "messages that contradict each other without a restart of their sender between"
 
@@ -251,7 +249,6 @@ def symptoms_of(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> Symptom
         Precondition.ABORTED_TRANSACTION: evidence.aborted,
         Precondition.REVOCATION_BY_PAUSED_LEADER: evidence.revocation and evidence.revocation.resumed_ns,
         Precondition.TWO_LEADERS: evidence.together,
-        Precondition.SCALE_UP: evidence.scaled_up_ns <= evidence.complete_ns < NEVER,
         Precondition.EMPTY_NODE: any(first_ns < at_ns < evidence.complete_ns for at_ns, _ in evidence.changed_data),
         Precondition.NO_RESTART: evidence.offender not in restarted_between,
     }

@@ -180,14 +180,6 @@ def test_a_term_that_a_running_node_takes_back_is_the_race_of_hashicorp_raft(ser
     assert looks_like(violation("one_vote"), server) == ""
 
 
-@pytest.mark.parametrize(
-    ("version", "scaled_up_ns", "is_known"), [("2.10.27", 20, True), ("2.10.27", 30, False), ("2.12.10", 20, False)]
-)
-def test_a_reused_group_needs_a_stream_that_was_scaled_up(version, scaled_up_ns, is_known):
-    found = looks_like(violation("log_matching", scaled_up_ns=scaled_up_ns), config(f"nats@{version}", "nats"))
-    assert ("nats-reused-group" in found) is is_known
-
-
 @pytest.mark.parametrize(("joined_ns", "name"), [(15, "dqlite-689"), (5, "dqlite-386"), (25, "dqlite-386")])
 def test_a_sole_voter_of_dqlite_shows_its_old_term_when_a_member_joins(joined_ns, name):
     evidence = violation("election_safety", changed_data=((joined_ns, "n3"),))
