@@ -24,7 +24,7 @@ from raftmon.adapters.readiness import Readiness
 from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.topology import Host
 from raftmon.setup.util.numeric_order import sort_numerically
-from raftmon.setup.util.waiting import NotInTime, eventually, until
+from raftmon.setup.util.waiting import NotInTime, eventually, retry, until
 
 _CALL_S = 10.0
 _ELECTION_S = 15.0
@@ -125,7 +125,7 @@ def leader_hands_over(context: Context) -> None:
 
     with context.client(other) as client:
         try:
-            _retry(lambda: client.write("contract-moved", leader.name), _ELECTION_S)
+            retry(lambda: client.write("contract-moved", leader.name), _ELECTION_S)
         except Exception as error:
             raise Broken(f"no write was served after the leader had handed over: {error}") from error
 
@@ -227,22 +227,10 @@ SLACK_S = 1.0  # beyond a time-out, for a machine that is busy
 RECOVERY_S = 5.0
 
 
-def _retry(call: Callable[[], Any], within_s: float, waits_for: type[Exception] = Exception) -> Any:
-    """Repeat a call until it succeeds, and return its result. After ``within_s``, its exception is raised."""
-    deadline = time.monotonic() + within_s
-    while True:
-        try:
-            return call()
-        except waits_for:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.02)
-
-
 def _write_until_acknowledged(client: Client, key: str, value: Any, timeout_s: float) -> None:
     """Write until it is acknowledged. After a fault, the outcome may be unknown before the cluster serves again."""
     try:
-        _retry(lambda: client.write(key, value), SERVES_S + timeout_s)
+        retry(lambda: client.write(key, value), SERVES_S + timeout_s)
     except Exception as error:
         raise Broken(f"a healed cluster acknowledged no write: {with_place(error)}") from error
 
@@ -305,7 +293,7 @@ def expect_elsewhere(context: Context, node: Host, key: str, value: Any, what: s
         raise Broken(f"{what} came back as done")
     with context.client(context.serving(but=node)[0]) as witness:
         # A read may fail while the cluster finds out which node is out of reach.
-        actual = _retry(lambda: witness.read(key), RECOVERY_S + context.timeout_s, Definite)
+        actual = retry(lambda: witness.read(key), RECOVERY_S + context.timeout_s, Definite)
     if actual != value:
         raise Broken(f"{what} came back as done, and another node reads {actual!r}")
 
@@ -320,14 +308,14 @@ def acknowledged_writes_survive_a_restart(context: Context) -> None:
         context.cluster.start(node)
 
         try:
-            value = _retry(lambda: client.read("contract-kept"), RECOVERY_S + context.timeout_s)
+            value = retry(lambda: client.read("contract-kept"), RECOVERY_S + context.timeout_s)
         except Exception as error:
             if isinstance(error, Definite) and node not in context.serving():
                 with context.client() as witness:  # the node is no longer the leader, and refuses reads
-                    value = _retry(lambda: witness.read("contract-kept"), SERVES_S)
+                    value = retry(lambda: witness.read("contract-kept"), SERVES_S)
             else:
                 try:  # the restart may have begun a long election
-                    value = _retry(lambda: client.read("contract-kept"), SERVES_S)
+                    value = retry(lambda: client.read("contract-kept"), SERVES_S)
                 except Exception as last:
                     raise Broken(f"a client did not find its restarted node again: {last}") from last
         expect(value, "kept", "a read after the node was killed and restarted")

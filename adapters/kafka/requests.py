@@ -6,7 +6,6 @@ key, so a compaction must keep it. The brokers apply retention and compaction ev
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
@@ -16,7 +15,7 @@ from raftmon.adapters.base import Adapter
 from raftmon.adapters.kafka.replicas import Broker
 from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind, waits_until
 from raftmon.setup.topology import Host, Topology
-from raftmon.setup.util.waiting import attempt, eventually
+from raftmon.setup.util.waiting import attempt, eventually, retry
 
 _SEND_S = 15.0
 _CHANGE_S = 10.0
@@ -186,15 +185,11 @@ class KafkaRequests:
             self._report_event("marked")
 
         new = self._kafka.admin.NewTopic(self._topic, 1, replica_assignment=[list(brokers)], config=dict(config))
-        deadline = time.monotonic() + _CREATE_S
-        while True:
-            try:
-                self._admin.create_topics([new])[self._topic].result(_CHANGE_S)
-                return
-            except self._kafka.KafkaException as error:
-                if time.monotonic() > deadline:
-                    raise NotDone(str(error)) from error
-                time.sleep(0.2)
+        refusal = self._kafka.KafkaException
+        try:
+            retry(lambda: self._admin.create_topics([new])[self._topic].result(_CHANGE_S), _CREATE_S, refusal, 0.2)
+        except refusal as error:
+            raise NotDone(str(error)) from error
 
     def remove(self) -> None:
         """Delete the topic."""

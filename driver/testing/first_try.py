@@ -20,6 +20,7 @@ from raftmon.driver.testing.starvation import was_starved
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.util.waiting import retry
 
 T = TypeVar("T")
 
@@ -139,12 +140,9 @@ def repeat_if_excused(cluster: TestCluster, failure: str, request: Callable[[], 
 
     A refusal that ``find_excuse`` excuses is repeated for 5 s.
     """
-    deadline_s = time.monotonic() + PATIENCE_S
-    while True:
-        try:
-            with first_try(cluster, failure):
-                return request()
-        except Definite:
-            if time.monotonic() >= deadline_s:
-                raise
-        time.sleep(_REPEAT_S)
+
+    def ask() -> T:
+        with first_try(cluster, failure):
+            return request()
+
+    return retry(ask, PATIENCE_S, Definite, _REPEAT_S)

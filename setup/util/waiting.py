@@ -57,6 +57,18 @@ def until(ask: Callable[[], T], timeout_s: float, poll_s: float = 0.05) -> T:
     return answer
 
 
+def retry(call: Callable[[], T], timeout_s: float, not_yet: type[Exception] = Exception, poll_s: float = 0.02) -> T:
+    """Repeat a call while it raises ``not_yet``, and return its result. After ``timeout_s``, the error is raised."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        try:
+            return call()
+        except not_yet:
+            if time.monotonic() >= deadline:
+                raise
+        time.sleep(poll_s)
+
+
 def eventually(
     ask: Callable[[], T | None],
     what: str,

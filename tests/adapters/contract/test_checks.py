@@ -195,8 +195,8 @@ class Electing(MemoryAdapter):
 def test_a_long_election_breaks_no_promise_and_an_endless_one_does(check, election_s, kept, monkeypatch):
     """A split vote costs antietcd up to 12 s."""
     adapter = Electing(election_s)
-    for module in ("operations", "cluster"):
-        monkeypatch.setattr(f"raftmon.adapters.contract.{module}.time", adapter)
+    for module in ("adapters.contract.operations", "setup.util.waiting"):
+        monkeypatch.setattr(f"raftmon.{module}.time", adapter)
     done = dict.fromkeys(("kill", "start", "pause", "resume"), adapter.restart)
     cluster = SimpleNamespace(topology=Topology.star(3), **done)
     (result,) = run_contract(Context(cluster, adapter, 1.0), checks=[check])
