@@ -21,7 +21,6 @@ from raftmon.adapters.rabbitmq.client import PROBE, RabbitMqClient, open_connect
 from raftmon.setup.topology import Host, Topology
 
 CLIENT_PORT = 5672
-PEER_PORT = 25672
 MANAGEMENT_PORT = 15672
 GUEST = "Basic " + base64.b64encode(b"guest:guest").decode()
 _ASK_AGAIN_S = 0.2

@@ -353,8 +353,6 @@ class StreamTable:
         "duplicate_bytes",
         "forgotten",
         "hole_bytes",
-        "other_packets",
-        "segments",
     )
 
     def __init__(
@@ -372,15 +370,13 @@ class StreamTable:
         self.forgotten = 0
         self._max_halves = 2 * max_connections
         self.budget = ByteBudget(max_bytes)
-        self.segments = 0
-        self.other_packets = 0
         self.hole_bytes = 0
         self.duplicate_bytes = 0
 
     def packet(self, packet: bytes, number: Any) -> None:
         """Add an IP packet to its TCP stream, and pass the bytes that are now in order to that stream's consumer.
 
-        ``number`` is the consumers' ``mark``. A packet without TCP counts in ``other_packets``.
+        ``number`` is the consumers' ``mark``. A packet without TCP is ignored.
         """
         if len(packet) >= 40 and packet[0] == 0x45 and packet[9] == 6 and not (packet[6] & 0x3F or packet[7]):
             # The common case, inlined from ``read_segment``: TCP in IPv4 without options or fragments.
@@ -390,16 +386,13 @@ class StreamTable:
             payload_start = 20 + (bits >> 10 & 0x3C)
             payload = packet[payload_start:total_length] if total_length else packet[payload_start:]
             if payload_start < 40:
-                self.other_packets += 1
                 return
         else:
             segment = read_segment(packet)
             if segment is None:
-                self.other_packets += 1
                 return
             key, seq, ack, bits, payload = segment
 
-        self.segments += 1
         half = self._halves.get(key)
         if half is None or bits & _SYN:
             half = self._find(key, seq, bits)

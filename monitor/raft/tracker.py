@@ -55,7 +55,6 @@ class NodeState:
     role: str = "unknown"
     commit: int = 0
     match: int = 0
-    seen_ns: int = 0
 
 
 @dataclass(slots=True)
@@ -140,7 +139,6 @@ class Tracker:
                 return []
             node = group.nodes[source] = NodeState(source)
 
-        node.seen_ns = message.time_ns
         changes = self._update_term(node, message)
         self._update_roles(group, node, message, changes, delivered)
         return changes

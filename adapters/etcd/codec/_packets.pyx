@@ -159,7 +159,6 @@ cdef class Packets:
             if <int32_t> (_u32(raw + 28) - expected) > 0:
                 return None
         if total == start or half.closed:
-            self._streams.segments += 1
             return ()
         # The segment must be the next one of an HTTP body, and begin with a chunk.
         if half.next_seq is None or half.pending or type(half.consumer) is not _ProtocolSniffer:
@@ -178,7 +177,6 @@ cdef class Packets:
             tap._body, raw, start, total, number, time_ns, messages
         ):
             return None
-        self._streams.segments += 1
         half.next_seq = <uint32_t> (seq + <uint32_t> (total - start))
         return messages
 

@@ -165,7 +165,6 @@ class ProgramResult:
     objects: int = 0
     made: int = 0
     judged: int = 0
-    seconds: float = 0.0
     skipped: list[int] = field(default_factory=list)
 
     def failed_objects(self, signature: FailureSignature) -> set[int | None]:
@@ -220,7 +219,6 @@ class ProgramRun:
         self.result.skipped = [
             index for index, step in enumerate(self._program.steps) if id(step) not in self._begun_step_ids
         ]
-        self.result.seconds = time.monotonic() - self._began
         return self.result
 
     def _run_steps(self, limit_s: float) -> None:

@@ -56,7 +56,6 @@ class ProgramObject:
         self.target = target
         self.name = target.name
         self.number = number
-        self.shape = target.shape
         self.states = PossibleStates(nodes.api, nodes.api.begin(target.shape))
         self.exists = False
         self.why_missing = ""

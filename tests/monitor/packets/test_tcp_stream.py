@@ -240,11 +240,10 @@ def test_a_reset_forgets_what_lay_behind_a_hole() -> None:
     assert made.table.budget.used == 0
 
 
-def test_what_is_not_tcp_is_counted() -> None:
+def test_what_is_not_tcp_is_ignored() -> None:
     made = _Table()
     for data in (b"", b"\x45", b"\x60" + bytes(60), b"\x45" + bytes(30), b"\xff" * 60):
         made.table.packet(data, 1)
-    assert made.table.other_packets == 5
     assert not made.sinks
 
 

@@ -33,7 +33,7 @@ def state(decoder: Decoder) -> Any:
         key: (half.next_seq, half.closed, list(half.pending), half.acked_to, _tap(half.consumer))
         for key, half in decoder.streams._halves.items()
     }
-    return decoder.counters(), halves, dict(decoder.directory.labels), decoder.streams.segments
+    return decoder.counters(), halves, dict(decoder.directory.labels)
 
 
 def _tap(consumer: Any) -> Any:
