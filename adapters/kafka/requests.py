@@ -6,7 +6,6 @@ key, so a compaction must keep it. The brokers apply retention and compaction ev
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -15,6 +14,7 @@ from raftmon.adapters.base import Adapter
 from raftmon.adapters.kafka.replicas import Broker
 from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind, waits_until
 from raftmon.setup.topology import Host, Topology
+from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.waiting import attempt, eventually, retry
 
 _SEND_S = 15.0
@@ -198,9 +198,7 @@ class KafkaRequests:
 
 def _cells(records: Iterable[tuple[int, str]]) -> dict[str, Any]:
     """Return the offset of each value. A value that comes twice has a list of offsets."""
-    offsets = defaultdict(list)
-    for offset, value in records:
-        offsets[value].append(offset)
+    offsets = group_pairs((value, offset) for offset, value in records)
     return {value: occurrences if len(occurrences) > 1 else occurrences[0] for value, occurrences in offsets.items()}
 
 

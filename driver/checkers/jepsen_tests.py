@@ -19,6 +19,7 @@ from raftmon.driver.histories.functions import WRITES
 from raftmon.driver.histories.history import History, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.quantities import counted
+from raftmon.setup.util.grouping import group_pairs
 
 
 class DirtyReads:
@@ -75,10 +76,7 @@ class DirtyReads:
 
 
 def _by_value(writes: Iterable[Operation]) -> dict[Any, list[Operation]]:
-    attempts: dict[Any, list[Operation]] = {}
-    for write in writes:
-        attempts.setdefault(freeze(write.value), []).append(write)
-    return attempts
+    return group_pairs((freeze(write.value), write) for write in writes)
 
 
 def _report_aborted_reads(

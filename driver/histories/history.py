@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 
 from raftmon.driver.histories.operation import NEVER as NEVER
 from raftmon.driver.histories.operation import NamedProcess, Operation, Outcome
+from raftmon.setup.util.grouping import group_pairs
 
 OUTCOMES = (Outcome.OK, Outcome.FAIL, Outcome.INFO)  # a Columns.outcome is an index into this
 OUTCOME_OK, OUTCOME_FAIL, OUTCOME_INFO = range(len(OUTCOMES))
@@ -321,10 +322,7 @@ class History:
 
     def by_key(self) -> dict[Any, list[Operation]]:
         """Return the operations of each key, in order of call. Keys are frozen."""
-        groups: dict[Any, list[Operation]] = {}
-        for operation in self.operations:
-            groups.setdefault(freeze(operation.key), []).append(operation)
-        return groups
+        return group_pairs((freeze(operation.key), operation) for operation in self.operations)
 
     def functions(self) -> set[str]:
         """Return the names of all functions that occur."""

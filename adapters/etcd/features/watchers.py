@@ -17,6 +17,7 @@ from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import Occurrence, await_result, scale_limit_s
 from raftmon.driver.testing.outcomes import NotSetUp, Undecided
+from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.waiting import until
 
 _DELIVERY_S = 20.0
@@ -27,10 +28,7 @@ _PROPERTIES = ("value", "create revision", "version", "lease")
 
 
 def _group(changes: Iterable[ObservedEvent]) -> dict[int, list[ObservedEvent]]:
-    by_revision = defaultdict(list)
-    for change in list(changes):
-        by_revision[change.revision].append(change)
-    return dict(by_revision)
+    return group_pairs((change.revision, change) for change in list(changes))
 
 
 def _has_resumed(watch: MemberWatch, connections: int) -> bool:

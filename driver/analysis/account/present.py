@@ -6,16 +6,16 @@ Raft's order shows which role of a node is its last, even if messages waited. So
 from __future__ import annotations
 
 import sqlite3
-from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
 from raftmon.driver.analysis.account.reading import read_raft
-from raftmon.driver.analysis.account.record import Role, RoleChange
+from raftmon.driver.analysis.account.record import Role
 from raftmon.driver.analysis.faults import CutPeriod
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.query import cluster_now
 from raftmon.monitor.raft.database.reading import open_messages
+from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _MESSAGES_PER_NODE = 1000
@@ -53,13 +53,11 @@ def read_present(folder: RunFolder) -> list[PresentNode]:
         last_seen_ns = dict(wire.execute("SELECT source, MAX(time_ns) FROM messages GROUP BY source").fetchall())
         raft = read_raft(wire, None, folder.read_log())
 
-    roles: dict[tuple[str, str], list[RoleChange]] = defaultdict(list)
-    for change in raft.roles:
-        roles[change.group, change.node].append(change)
+    roles = group_pairs(((change.group, change.node), change) for change in raft.roles)
 
     nodes = []
     for (group, name), sample in sort_numerically(samples.items()):
-        own = roles[group, name]
+        own = roles.get((group, name), [])
         last = next((each for each in reversed(own) if each.role is not Role.DOWN), None)
         node = PresentNode(
             group,

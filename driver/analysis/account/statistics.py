@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections import defaultdict
 from typing import Any
 
 from raftmon.driver.analysis.account.reading import read_raft_of_source
-from raftmon.driver.analysis.account.record import DatedElection, KnownRole
+from raftmon.driver.analysis.account.record import DatedElection
 from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.setup.util.grouping import group_pairs
 
 
 def add_account(statistics: dict[str, Any], source: MessageSource) -> None:
@@ -17,13 +17,11 @@ def add_account(statistics: dict[str, Any], source: MessageSource) -> None:
     elections = sorted(raft.elections, key=lambda each: each.candidacy.latest_ns)
     statistics["elections"] = [_tabulate_election(each, source.zero_ns) for each in elections]
 
-    roles: dict[str, list[KnownRole]] = defaultdict(list)
-    for known in raft.list_known_roles():
-        roles[f"{known.node} {known.group}".strip()].append(known)
+    roles = group_pairs((f"{known.node} {known.group}".strip(), known) for known in raft.list_known_roles())
     for name, samples in statistics["nodes"].items():
         for sample in samples:
             time_ns = source.zero_ns + sample["at_s"] * 1e9 + 1000  # ``at_s`` is rounded
-            if position := bisect_right(roles[name], time_ns, key=lambda known: known.since_ns):
+            if position := bisect_right(roles.get(name, []), time_ns, key=lambda known: known.since_ns):
                 known = roles[name][position - 1]
                 sample.update(term=known.term, role=known.role.value)
 

@@ -14,6 +14,7 @@ from raftmon.driver.analysis.account.record import (
     VoteRefusal,
 )
 from raftmon.driver.quantities import enumerate_nodes
+from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.numeric_order import sort_numerically
 
 
@@ -106,9 +107,7 @@ def describe_election(election: DatedElection, zero_ns: int) -> str:
 def describe_refusals(refusals: Sequence[VoteRefusal]) -> str:
     """Describe the refusals of one request, each with the grounds that messages show."""
     first = refusals[0]
-    voters_by_grounds: dict[str, list[str]] = {}
-    for refusal in refusals:
-        voters_by_grounds.setdefault(_describe_grounds(refusal), []).append(refusal.voter)
+    voters_by_grounds = group_pairs((_describe_grounds(refusal), refusal.voter) for refusal in refusals)
     voters = ", and by ".join(
         ", ".join(sort_numerically(names)) + grounds for grounds, names in voters_by_grounds.items()
     )

@@ -24,6 +24,7 @@ from raftmon.driver.analysis.captures.effects import (
     TimedEffect,
 )
 from raftmon.driver.analysis.captures.timelines import Intervals, KeyTimelines, index_by_key, last_end
+from raftmon.setup.util.grouping import group_pairs
 
 UNCERTAIN = "?"
 """Begins the name of a space that may be any other one, such as a database that was selected before the capture."""
@@ -97,9 +98,7 @@ def join_spaces(
         return data_sets
 
     # A reader saw a writer if it read one of its versions, or a change that only this writer explains.
-    by_key = defaultdict(list)
-    for row in registers:
-        by_key[row.key].append(row)
+    by_key = group_pairs((row.key, row) for row in registers)
     timelines = index_by_key(((timed.effect.impact, timed) for timed in effects), by_key)
     changes = (_witnessed_changes(data_sets, rows, timelines.get(key, {})) for key, rows in by_key.items())
 

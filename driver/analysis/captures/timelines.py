@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
 from collections.abc import Iterable
 from functools import cached_property
 from itertools import accumulate
 from operator import attrgetter
 
-from raftmon.driver.analysis.captures.effects import FIELD, Impact, Reach, TimedEffect
+from raftmon.driver.analysis.captures.effects import FIELD, Impact, TimedEffect
+from raftmon.setup.util.grouping import group_pairs
 
 LONG_AGO = -(1 << 62)
 _CALL = attrgetter("call_ns")
@@ -70,16 +70,12 @@ def last_end(timelines: KeyTimelines, time_ns: int, *impacts: Impact) -> int:
 
 def index_by_key(effects: Iterable[tuple[Impact, TimedEffect]], keys: Iterable[str]) -> dict[str, KeyTimelines]:
     """Return the timelines of those ``keys`` that an effect reaches. The keys of a range share its timeline."""
-    groups: dict[tuple[Impact, Reach], list[TimedEffect]] = defaultdict(list)
-    for impact, timed in effects:
-        groups[impact, timed.effect.reach].append(timed)
+    groups = group_pairs(((impact, timed.effect.reach), timed) for impact, timed in effects)
     if not groups:
         return {}
 
     ordered = sorted(keys)
-    with_fields = defaultdict(list)
-    for key in ordered:
-        with_fields[key.partition(FIELD)[0]].append(key)
+    with_fields = group_pairs((key.partition(FIELD)[0], key) for key in ordered)
 
     index: dict[str, KeyTimelines] = {}
     for (impact, reach), group in groups.items():

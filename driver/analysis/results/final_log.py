@@ -6,8 +6,9 @@ That need not be the entry of the latest term: an older one can replace it (figu
 from __future__ import annotations
 
 import sqlite3
-from collections import defaultdict
 from collections.abc import Iterable
+
+from raftmon.setup.util.grouping import group_pairs
 
 _PREVIOUS_ENTRIES = """
     SELECT DISTINCT term, log_index, log_term FROM messages WHERE kind IN ('MsgApp', 'MsgHeartbeat') AND grp = ?
@@ -25,9 +26,7 @@ def find_final_terms(connection: sqlite3.Connection, group: str, sent: Iterable[
     The log is followed backwards from its end. The entry before one of term T is also of T, or the leader of T has
     named it as the previous entry of an append (Log Matching). Deposed leaders may have sent entries beyond that end.
     """
-    terms_by_index = defaultdict(list)
-    for index, term in sent:
-        terms_by_index[index].append(term)
+    terms_by_index = group_pairs(sent)
 
     # The term that each leader stated for an index of its log, as the previous entry of an append.
     named_terms = {}

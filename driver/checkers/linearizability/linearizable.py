@@ -16,6 +16,7 @@ from raftmon.driver.checkers.linearizability.search import Limits, Search, searc
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.quantities import counted
+from raftmon.setup.util.grouping import group_pairs
 
 
 def scale_of(history: History) -> Scale:
@@ -113,9 +114,7 @@ class Linearizable(SearchingChecker):
                 Valid.UNKNOWN, self.name, sentence, {"operations": len(history)}, advice=[Advice.CHOOSE_CHECKER]
             )
 
-        groups: dict[Hashable, list[Operation]] = {}
-        for operation in history.operations:
-            groups.setdefault(model.partition(operation), []).append(operation)
+        groups = group_pairs((model.partition(operation), operation) for operation in history.operations)
         results = search_partitions(groups, model, limits, self.explain_s)
 
         undecided = [result for result in results.values() if result.valid is Valid.UNKNOWN]

@@ -30,6 +30,7 @@ from raftmon.driver.histories.byte_text import RECORDED_BYTES
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
 from raftmon.driver.quantities import counted
+from raftmon.setup.util.grouping import group_pairs
 
 _PLACES_PER_INDEX = 1 << 20
 
@@ -360,9 +361,7 @@ class Wire:
 
         A pair that was written or committed more than once is left out, because its entry is unclear.
         """
-        writers: dict[tuple[Any, Any], list[Operation]] = {}
-        for operation in writes:
-            writers.setdefault(_key_and_value(operation), []).append(operation)
+        writers = group_pairs((_key_and_value(operation), operation) for operation in writes)
         repeated = {pair for pair, attempts in writers.items() if len(attempts) > 1}
         repeated |= {pair for pair, places in log.places.items() if len(places) > 1}
         log.unseen = set(_find_unseen_writes(writers, log, self._gaps.get(log.group, {})))

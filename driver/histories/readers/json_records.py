@@ -25,6 +25,7 @@ from raftmon.driver.histories.readers.field_overrides import are_fields, current
 from raftmon.driver.histories.readers.jepsen import extract_keys
 from raftmon.driver.histories.readers.memory_limit import MEMORY_CHECK_INTERVAL, check_memory
 from raftmon.driver.histories.readers.records import Records, read_records
+from raftmon.setup.util.grouping import group_pairs
 
 _SEPARATORS = re.compile(r"[\s,\[\]\ufeff]*")
 _REQUEST_NAMES = words("input request req op operation invocation invoke call args arguments arg command params")
@@ -127,9 +128,7 @@ def _split_response(name: str, response: dict[str, Any]) -> dict[str, Any]:
 
     ``{"value": 5, "ok": true}`` gives ``{"status": true, name: 5}``. An unclear response is the result as a whole.
     """
-    values_by_role: dict[str, list[Any]] = {}
-    for inner, value in response.items():
-        values_by_role.setdefault(_role_in_answer(inner), []).append(value)
+    values_by_role = group_pairs((_role_in_answer(inner), value) for inner, value in response.items())
     results = values_by_role.get("answer", [])
     if len(results) > 1 or "unknown" in values_by_role:
         return {name: response}

@@ -6,11 +6,11 @@ a read found its key, and is missing or false for the others. Taking those as in
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from raftmon.driver.histories.functions import READS, REMOVALS, VOCABULARY, WRITES
+from raftmon.setup.util.grouping import group_pairs
 
 _CONDITIONAL = frozenset(name for name, function in VOCABULARY.items() if function.answers in ("changed", "found"))
 _UNCONDITIONAL_WRITES = WRITES | {"append"}
@@ -24,9 +24,7 @@ def find_unreported_functions(
     Programs often set ``ok`` only for conditional functions, such as cas. ``functions`` and ``cells`` have one item per
     record. ``observed`` are the functions that are known to have worked: a written value was read.
     """
-    cells_by_function: defaultdict[str | None, list[Any]] = defaultdict(list)
-    for function, cell in zip(functions, cells, strict=True):
-        cells_by_function[function].append(cell)
+    cells_by_function = group_pairs(zip(functions, cells, strict=True))
 
     sometimes_ok = {function for function, its_cells in cells_by_function.items() if any(map(is_ok, its_cells))}
     always_empty = {

@@ -30,6 +30,7 @@ from raftmon.driver.histories.readers.json_records import read_rows
 from raftmon.driver.histories.readers.porcupine_labels import ParsedLabel, QuotedText, parse_description
 from raftmon.driver.histories.readers.records import Records, read_records
 from raftmon.driver.histories.readers.timestamps import INTEGER_LIMIT
+from raftmon.setup.util.grouping import group_pairs
 
 _JSON_START = re.compile(r'\{\s*"Partitions"\s*:|\[\s*\{\s*"History"\s*:|\[?\s*\{\s*"ClientI[dD]"\s*:')
 _IN_A_PAGE = re.compile(r'"(?:Partitions"\s*:\s*\[|PartialLinearizations"\s*:)')
@@ -111,9 +112,7 @@ def read_porcupine(text: str) -> Events:
     _restore_types(operations)
     _clear_empty_texts(operations)
     _normalize_removals(operations)
-    by_key: dict[str, list[PageOperation]] = defaultdict(list)
-    for operation in operations:
-        by_key[repr(operation.key)].append(operation)
+    by_key = group_pairs((repr(operation.key), operation) for operation in operations)
     for group in by_key.values():
         _convert_versioned_puts(group)
 

@@ -24,6 +24,7 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file, kinds_of
 from raftmon.setup.topology import MAX_NODES, Host, Link, Topology
 from raftmon.setup.util.file_names import has_suffix
+from raftmon.setup.util.grouping import group_pairs
 
 MAX_LATENCY_MS = 60_000.0
 
@@ -120,9 +121,7 @@ def group_by_action(qualities: Mapping[Link, Quality]) -> list[tuple[tuple[str, 
 
 def _format_links(links: Iterable[Link]) -> str:
     """Return a condition such as ``n1->n2,n3 or n2->n1``. The links are sorted, and grouped by source."""
-    targets: dict[str, list[str]] = {}
-    for link in sorted(links, key=str):
-        targets.setdefault(link.source, []).append(link.target)
+    targets = group_pairs((link.source, link.target) for link in sorted(links, key=str))
     return " or ".join(f"{source}->{','.join(ends)}" for source, ends in targets.items())
 
 

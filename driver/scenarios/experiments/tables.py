@@ -12,6 +12,7 @@ from raftmon.driver.escaping import markdown_table
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.scenarios.experiments.published import EXPERIMENTS, MEASURES, ExperimentResult, Measurements
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.grouping import group_pairs
 
 _FIRST_COLUMNS = ("scenario", "system", "round", "verdict", *MEASURES, "why", "run")  # all releases have these
 COLUMNS = (*_FIRST_COLUMNS, "busy_percent", "outage_at_least", "longest_outage_ms")
@@ -22,11 +23,7 @@ Cells = dict[tuple[str, str], list[Measurements]]
 
 def by_cell(rows: Iterable[ExperimentResult]) -> Cells:
     """Return the results by (scenario, system)."""
-    cells: Cells = {}
-    for row in rows:
-        if row.measured is not None:
-            cells.setdefault((row.scenario, row.system), []).append(row.measured)
-    return cells
+    return group_pairs(((row.scenario, row.system), row.measured) for row in rows if row.measured is not None)
 
 
 def spread(values: Sequence[float], *, seconds: bool = False, style: str = "g") -> str:

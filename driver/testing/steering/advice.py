@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import itertools
 import statistics
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 
 from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.testing.steering.messages import Message
+from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _LEADS = ("MsgApp", "MsgHeartbeat")
@@ -31,10 +31,7 @@ def suggest_traits(
     The nodes ``restarted`` show nothing, because a crash also ends a leadership and loses requests. Only a request
     since ``step_ns``, when the step that failed began, can be why a response was awaited in vain.
     """
-    sent: dict[str, list[Message]] = defaultdict(list)
-    for message in messages:
-        if message.source not in restarted:
-            sent[message.source].append(message)
+    sent = group_pairs((message.source, message) for message in messages if message.source not in restarted)
     arrived = [message for message in messages if message.delivered]
     wait_ns = int(traits.election_timeout_s[1] * _NS_PER_S)
     lines = []
@@ -101,7 +98,7 @@ def _find_sticky_node(arrived: list[Message], sent: dict[str, list[Message]], wa
     """Return a node that still led an earlier term long after a request for its vote had arrived."""
     for request in arrived:
         if request.kind == "MsgVote":
-            later = (own for own in sent[request.target] if own.time_ns > request.time_ns + wait_ns)
+            later = (own for own in sent.get(request.target, ()) if own.time_ns > request.time_ns + wait_ns)
             if any(own.kind in _LEADS and own.term < request.term for own in later):
                 return request.target
     return None
@@ -123,7 +120,7 @@ def _find_silent_voter(arrived: list[Message], sent: dict[str, list[Message]], w
     """Return a node that kept running after a request for its vote, and never responded to that candidate again."""
     for request in arrived:
         if request.kind == "MsgVote":
-            later = [own for own in sent[request.target] if own.time_ns > request.time_ns]
+            later = [own for own in sent.get(request.target, ()) if own.time_ns > request.time_ns]
             has_responded = any(own.kind == "MsgVoteResp" and own.target == request.source for own in later)
             if later and later[-1].time_ns > request.time_ns + wait_ns and not has_responded:
                 return request.target
@@ -133,7 +130,7 @@ def _find_silent_voter(arrived: list[Message], sent: dict[str, list[Message]], w
 def _measure_timeouts(sent: dict[str, list[Message]]) -> list[float]:
     """Return the seconds between a candidate's consecutive elections."""
     timeouts_s = []
-    for own in filter(None, sent.values()):
+    for own in sent.values():
         to_one_peer = (message for message in own if message.target == own[-1].target)
         for earlier, later in itertools.pairwise(list_elections(to_one_peer)):
             is_burst = later.time_ns - earlier.time_ns < _BURST_NS

@@ -17,6 +17,7 @@ from raftmon.monitor.raft.database.where import SqlCondition, parse_where
 from raftmon.monitor.raft.message import CONDITIONAL, LEADER_KINDS, WRITE
 from raftmon.monitor.raft.treatment import RuleEffect, parse_treatment
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _MAX_UNANSWERED = 10_000
@@ -286,9 +287,7 @@ def _name_link(source: str | None, target: str | None) -> str:
 
 def _summarise_by_link(times_ms: Iterable[tuple[str, float]]) -> dict[str, Any]:
     """Return the summary of the times of each link."""
-    times_by_link: dict[str, list[float]] = defaultdict(list)
-    for link, time_ms in times_ms:
-        times_by_link[link].append(time_ms)
+    times_by_link = group_pairs(times_ms)
     return {link: summary_of(values) for link, values in sort_numerically(times_by_link.items())}
 
 

@@ -12,6 +12,7 @@ import numpy as np
 from raftmon.driver.analysis.health.members.connections import PeerConnection
 from raftmon.driver.analysis.health.members.names import KnownNames, strip_port
 from raftmon.monitor.raft.directory import is_loopback
+from raftmon.setup.util.grouping import group_pairs
 
 Link = tuple[str, str]
 """The source and the target of one direction between two members."""
@@ -109,9 +110,7 @@ def _find_shared_hosts(calls: list[PeerConnection], names: KnownNames) -> set[st
 
 def _select_calls_of_members(calls: list[PeerConnection], names: KnownNames) -> list[PeerConnection]:
     """Return the calls from hosts that listen on a peer port themselves, have a name, or call as a member does."""
-    by_caller = defaultdict(list)
-    for each in calls:
-        by_caller[each.client.host].append(each)
+    by_caller = group_pairs((each.client.host, each) for each in calls)
 
     listeners = {each.server.host for each in calls}
     members = {host for host in by_caller if host in listeners or names.find_by_host(host)}

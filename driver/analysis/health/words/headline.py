@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-from collections import defaultdict
 from collections.abc import Collection, Iterable
 
 from raftmon.driver.analysis.health.causes import Cause
@@ -14,6 +13,7 @@ from raftmon.driver.analysis.health.visibility.sight import Sight
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.health.words.quantities import format_delay, format_period
 from raftmon.driver.quantities import enumerate_nodes, enumerated
+from raftmon.setup.util.grouping import group_pairs
 
 _MOST_NAMED = 3
 _OVER = "It is over."
@@ -90,9 +90,7 @@ def _name_injections(assessment: Assessment) -> str:
 
 
 def _list_troubles(traffic: PeerTraffic, troubles: list[Trouble]) -> str:
-    by_label: dict[str, list[Trouble]] = defaultdict(list)
-    for trouble in troubles:
-        by_label[_choose_label(traffic, trouble)].append(trouble)
+    by_label = group_pairs((_choose_label(traffic, trouble), trouble) for trouble in troubles)
 
     parts = []
     for label, alike in by_label.items():
