@@ -171,9 +171,23 @@ def _measure_downtime_ms(incidents: Sequence[Row]) -> float:
     return max(totals_ms.values(), default=0)
 
 
+def _measure_unserved_ms(incidents: Sequence[Row], node: str | None) -> float:
+    """Return for how long a node served no client, in its own outages or the cluster's."""
+    total_ms = reached_s = 0.0
+    for row in sorted((row for row in incidents if row["node"] in (node, None)), key=lambda row: row["start_s"]):
+        total_ms += 1000 * max(row["end_s"] - max(row["start_s"], reached_s), 0)
+        reached_s = max(reached_s, row["end_s"])
+    return total_ms
+
+
 def _judge_decoy(decoy: str, both: Sequence[Row], without: Sequence[Row]) -> Iterator[Mistake]:
-    """A decoy may be blamed only if the outages grew by half of the time that it is blamed for, and by 0.5 s."""
-    growth_ms = sum(row["ms"] for row in both) - sum(row["ms"] for row in without)
+    """A decoy may be blamed only if the outages grew by half of the time that it is blamed for, and by 0.5 s.
+
+    The nodes are compared by rank, since a role such as the follower may fall to another node in each run.
+    """
+    nodes = {None, *(row["node"] for row in (*both, *without))}
+    longer_ms, shorter_ms = (sorted(_measure_unserved_ms(rows, node) for node in nodes) for rows in (both, without))
+    growth_ms = max(longer - shorter for longer, shorter in zip(longer_ms, shorter_ms, strict=True))
     for row in both:
         parts = [part for phase in row["phases"] for part in phase.get("parts") or [phase]]
         own = [part for part in parts if decoy in (*part["causes"], *part.get("labels", {}).values())]

@@ -75,7 +75,7 @@ def test_ten_of_forty_pairs_are_on_other_systems_and_each_has_its_two_controls()
 def tell(ms, *causes):
     """Return an incident of the cluster with a phase of equal length for each cause."""
     phases = [{"ms": ms / len(causes), "text": "", "causes": [cause]} for cause in causes]
-    return [{"node": None, "ms": ms, "text": "", "causes": causes, "phases": phases}]
+    return [{"node": None, "start_s": 0, "end_s": ms / 1000, "ms": ms, "text": "", "causes": causes, "phases": phases}]
 
 
 @pytest.mark.parametrize(
@@ -92,3 +92,11 @@ def tell(ms, *causes):
 def test_a_pair_from_the_registry(both, kinds):
     pair = draw_pair(12000)._replace(first="kill", second="disk")
     assert set(list_kinds(judge_pair(pair, {"both": both, "first": tell(1500, "kill"), "second": []}))) == kinds
+
+
+def test_a_decoy_that_spreads_the_outage_of_one_node_to_the_cluster_may_be_named():
+    pair = draw_pair(12000)._replace(first="kill", second="disk")
+    of_node = [{**tell(6000, "kill")[0], "node": "n1"}]
+    alone = {"first": [*tell(1000, "kill"), *of_node], "second": []}
+    assert not list(judge_pair(pair, {"both": tell(4000, "kill", "disk"), **alone}))
+    assert list(judge_pair(pair, {"both": [*tell(1200, "kill", "disk"), *of_node], **alone}))
