@@ -97,9 +97,7 @@ class Investigation:
             parts = self._divide(outage, waiting, proven)
 
         parts[0] = parts[0]._replace(causes=parts[0].causes or first_causes)
-        had_choice = outage.node is None and len(self._account.list_voters(start_ns)) > 1
-        only_asked = waiting.node if had_choice else None
-        return Incident(**vars(outage), phases=tuple(self._write_phases(parts)), only_asked=only_asked)
+        return Incident(**vars(outage), phases=tuple(self._write_phases(parts)))
 
     def explain_refusals(self, outage: Outage, errors: Obstacle) -> Incident:
         """Return the incident of a time in which only the writes failed."""

@@ -100,6 +100,7 @@ def add_outages(
         tenures = list(list_reported_tenures(account.log, account.members, of_cluster))
         account = replace(account, raft=replace(account.raft, tenures=tenures))
 
+    asked = [requests.node for requests in everyone if requests.node]
     incidents: list[Incident] = []
     rows = []
     with open_if_readable(folder.path) as wire:
@@ -116,6 +117,8 @@ def add_outages(
             is_of_writes = any(each.measure_shared_ms(outage.start_s, outage.end_s) for each in of_writes)
             if is_of_writes and not incident.causes and requests.has_only_errors(*account.locate(outage)):
                 continue  # the clients happened to send nothing but writes
+            if incident.node is None and len(asked) == 1 < len(account.members):
+                incident = replace(incident, only_asked=asked[0])
             own_ms, waited_ms = _measure_news_ms(incident, [each for each in incidents if each.node is None])
             if own_ms >= least_ms:
                 incidents.append(incident)

@@ -2,9 +2,16 @@
 
 import pytest
 
-from raftmon.driver.analysis.messages.backlog import find_backlog
+from raftmon.driver.analysis.account import reading
+from raftmon.driver.analysis.account.record import Account
+from raftmon.driver.analysis.faults import ActedFault
+from raftmon.driver.analysis.messages.backlog import SendBacklog, find_backlog
+from raftmon.driver.analysis.messages.links import LinkHold
 from raftmon.monitor.packets.view import ACK, RST, SYN
+from raftmon.monitor.raft.treatment import RuleEffect
+from tests.driver.analysis.messages.recordings import record
 from tests.driver.analysis.messages.test_backlog import MS, Capture
+from tests.monitor.raft.wire import message
 
 
 def list_holds(capture):
@@ -78,3 +85,15 @@ def test_a_hold_of_messages_has_their_kind():
     for at_ms in (1000, 1100):
         capture.send(at_ms, 50, comment="drop MsgHeartbeat term 2 index 0")
     assert [(each.kind, each.last_ns) for each in find_backlog(capture.packets).holds] == [("MsgHeartbeat", 1100 * MS)]
+
+
+@pytest.mark.parametrize(
+    ("kind", "dropped", "is_hold"),
+    [("MsgHeartbeat", (5, 10, 15), False), ("MsgHeartbeat", range(5, 16), True), ("MsgApp", (5, 10, 15), True)],
+)
+def test_dropped_heartbeats_hold_nothing_up_if_most_others_pass(tmp_path, monkeypatch, kind, dropped, is_hold):
+    wire = record(tmp_path, *(message(kind, "n1", "n2", 2) for _ in range(20)), dropped=tuple(dropped), step_ms=100)
+    hold = LinkHold("n1->n2", RuleEffect.DROP, 5, 500 * MS, 1500 * MS, 1500 * MS, kind=kind)
+    monkeypatch.setattr(reading, "read_backlog", lambda _: SendBacklog(holds=[hold]))
+    account = Account(capture=tmp_path, faults=[ActedFault("rule r1", 0, None, "drop")])
+    assert reading.read_packets(account, wire).holds == ([hold] if is_hold else [])
