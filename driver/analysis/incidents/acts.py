@@ -188,9 +188,11 @@ def _describe_hold(fault: ActedFault, period: InForce, hold: LinkHold) -> Iterat
         end = ended
 
     wait_ns = (fault.delay_s or 0) * 1e9 or hold.longest_ns or SEVERE_NS  # a lost message never arrives
-    strength = Strength.HOLDS_UP if wait_ns >= SEVERE_NS and hold.effect in _VERBS else Strength.SLOWS
+    strength = Strength.SLOWS
     if hold.is_total:
         strength = Strength.BLOCKS
+    elif wait_ns >= SEVERE_NS and hold.effect in _VERBS and not hold.is_stray_loss:
+        strength = Strength.HOLDS_UP
     text = f"{fault.label} {verb} {hold.kind or 'packets'}"
     ends = frozenset(hold.link.split("->"))
     yield Obstacle(PhaseKind.FAULT, max(begin, began), end, text, (fault.name,), ends, strength)

@@ -22,7 +22,9 @@ def list_recoveries(account: Account, packets: Packets, acts: Sequence[Obstacle]
     """Yield what had to be awaited after each of ``acts`` and after each election."""
     killers = {each.name for each in account.faults if each.kills}
     starts_ns = {each.stop_ns for each in account.log.downtimes}
-    for act in (each for each in acts if each.end is not NO_END):
+    for act in acts:
+        if act.end is NO_END or act.strength is Strength.SLOWS:  # a short wait stalls no stream, so another act did
+            continue
         yield from _list_backoffs(act, packets.stalls)
         if act.strength is not Strength.BLOCKS:
             continue

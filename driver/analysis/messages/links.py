@@ -50,6 +50,11 @@ class LinkHold:
     is_total: bool = False
     is_of_rate: bool = False  # a rate limit made it, and no other rule
 
+    @property
+    def is_stray_loss(self) -> bool:
+        """Whether the first retransmission passed. If the wait was long all the same, another delay made it so."""
+        return self.effect is RuleEffect.DROP_PACKET and self.longest_ns > 0 and self.acts == 1
+
     def shift(self, by_ns: int) -> LinkHold:
         """Return the hold on another clock."""
         return replace(self, start_ns=self.start_ns + by_ns, last_ns=self.last_ns + by_ns, stop_ns=self.stop_ns + by_ns)
@@ -123,8 +128,10 @@ class LinkFollower:
             if segment is None or treatment.steps[-1].rejects:  # nothing retransmits it
                 self._merge(begin(drop))
             elif has_data:
-                _, hold = self._missing.setdefault(reverse_key(segment.key), (segment.seq, begin(drop)))
+                seq, hold = self._missing.setdefault(reverse_key(segment.key), (segment.seq, begin(drop)))
                 hold.last_ns = time_ns
+                if segment.seq == seq and packet.number != hold.packet:
+                    hold.acts += 1
             return True
 
         for is_of_rate in (False, True):  # a rate limit gets only the wait in its own queue
@@ -148,7 +155,8 @@ class LinkFollower:
 
     def _merge(self, hold: LinkHold) -> None:
         """Add a hold, or extend the one before it. A long wait does not make the short ones around it long."""
-        key = (hold.link, hold.effect, hold.kind, hold.is_of_rate, hold.longest_ns >= SEVERE_NS)
+        is_severe = hold.longest_ns >= SEVERE_NS and not hold.is_stray_loss
+        key = (hold.link, hold.effect, hold.kind, hold.is_of_rate, is_severe)
         before = self._newest.get(key)
         if before is None or hold.start_ns > before.stop_ns + _REPEAT_NS or hold.start_ns < before.start_ns:
             self._newest[key] = hold

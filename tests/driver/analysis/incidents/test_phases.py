@@ -256,6 +256,24 @@ def test_a_rate_limit_is_blamed_only_for_its_own_queue(explain, effect, is_of_ra
     assert explain("n3", 3.0, [], limit, jam, holds=holds).causes == (cause,)
 
 
+@pytest.mark.parametrize(
+    ("drops", "is_delayed", "causes"), [(1, True, {"slow"}), (2, True, {"slow", "lossy"}), (1, False, {"lossy"})]
+)
+def test_a_stray_loss_is_not_blamed_beside_a_long_delay(explain, drops, is_delayed, causes):
+    faults = rule("lossy", 0, 3000, "n1->n3", Mechanism.LOSS), rule("slow", 0, 3000, "n1->n3", Mechanism.DELAY)
+    holds = [hold("n1->n3", RuleEffect.DROP_PACKET, 1000, 3000, 2000, acts=drops)]
+    holds += [hold("n1->n3", RuleEffect.DELAY_PACKET, 1000, 3000, 900)] if is_delayed else []
+    assert set(explain("n3", 3.0, [], *faults, holds=holds).causes) == causes
+
+
+@pytest.mark.parametrize(("drops", "kind"), [(1, "unexplained"), (2, "backoff")])
+def test_a_stray_loss_leaves_no_backoff(explain, drops, kind):
+    lossy = rule("lossy", 0, 3000, "n1->n3", Mechanism.LOSS)
+    holds = [hold("n1->n3", RuleEffect.DROP_PACKET, 1000, 1800, 800, acts=drops)]
+    incident = explain("n3", 2.9, [], lossy, holds=holds, stalls=[TcpStall("n1", "n3", 1700 * MS, 2900 * MS)])
+    assert incident.phases[-1].kind == kind
+
+
 @pytest.mark.parametrize(("other_stop_ms", "text"), [(4000, "during slow-disk on n3"), (500, "during slow-disk")])
 def test_of_two_faults_with_one_name_the_phase_says_which(explain, other_stop_ms, text):
     disk = ActedFault("slow-disk", 1000 * MS, 3000 * MS, "disk", mechanisms=frozenset([Mechanism.DISK]))

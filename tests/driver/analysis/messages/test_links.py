@@ -50,6 +50,17 @@ def test_a_dropped_packet_holds_its_stream_until_it_is_acknowledged(repaired_ms,
     assert list_holds(capture) == holds
 
 
+@pytest.mark.parametrize("is_retransmission", [False, True])
+def test_a_loss_is_stray_unless_its_retransmission_is_lost_too(is_retransmission):
+    capture = Capture()
+    capture.send(1000, 50, comment="loss")
+    capture.send(1200, 50, comment="loss", again=is_retransmission)
+    capture.send(1600, 50, again=True)
+    capture.send(1601, 0, "client")
+    (hold,) = find_backlog(capture.packets).holds
+    assert hold.is_stray_loss != is_retransmission
+
+
 @pytest.mark.parametrize(("passing_ms", "is_total"), [(None, True), (1350, False)])
 def test_a_hold_is_total_only_if_no_packet_passes(passing_ms, is_total):
     capture = Capture()
