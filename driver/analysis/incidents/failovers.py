@@ -23,6 +23,7 @@ from raftmon.driver.analysis.incidents.obstacles import (
 )
 from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.analysis.incidents.recovery import cite_victory
+from raftmon.driver.analysis.messages.links import SEVERE_NS
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted, enumerate_nodes, enumerated
 from raftmon.setup.util.events import Status
@@ -214,6 +215,8 @@ class _Failover:
         is_cut_off = bool(culprits) and all(each.strength is Strength.BLOCKS for each in culprits)
         if is_cut_off:
             first_ns = min(each.start_ns for each in culprits)
+            if first_ns - old.stop_ns < SEVERE_NS:  # it had its majority until the cut, so nothing else took that
+                return "", culprits
             earlier = [each for each in meanwhile if old.stop_ns - MOMENT_NS <= each.start_ns < first_ns - MOMENT_NS]
             return "", find_strongest(earlier, None, old.node, voters) + culprits
         if self._is_transfer or not old.end or not old.end.deposers:
@@ -278,7 +281,8 @@ class _Failover:
                 yield act._replace(end=over)
             elif act.strength is Strength.BLOCKS and act.start_ns > campaign.seen_ns:
                 whose = "its" if act.ends == {candidate} else "the"
-                yield act._replace(end=act.begin, text=f"{act.begin.text} during {whose} election")
+                what = "TCP's backoff" if act.kind is PhaseKind.BACKOFF else act.begin.text
+                yield act._replace(end=act.begin, text=f"{what} during {whose} election")
 
         for refusal in select_between(self._raft.refusals, campaign.seen_ns, until_ns, key=lambda each: each.time_ns):
             if (refusal.group, refusal.candidate) == (self._raft.group, candidate):

@@ -274,6 +274,12 @@ def test_a_stray_loss_leaves_no_backoff(explain, drops, kind):
     assert incident.phases[-1].kind == kind
 
 
+@pytest.mark.parametrize(("kill_ms", "causes"), [(1010, ("kill",)), (1500, ("disk", "kill"))])
+def test_a_fault_just_before_a_kill_is_blamed_only_if_the_leader_lost_its_majority_first(explain, kill_ms, causes):
+    disk = ActedFault("disk", 905 * MS, None, "disk", nodes=frozenset(["n1"]), mechanisms=frozenset([Mechanism.DISK]))
+    assert explain(None, 2.31, list(elect_n2()), disk, cut("kill", kill_ms, 9000, "n1")).causes == causes
+
+
 @pytest.mark.parametrize(("other_stop_ms", "text"), [(4000, "during slow-disk on n3"), (500, "during slow-disk")])
 def test_of_two_faults_with_one_name_the_phase_says_which(explain, other_stop_ms, text):
     disk = ActedFault("slow-disk", 1000 * MS, 3000 * MS, "disk", mechanisms=frozenset([Mechanism.DISK]))
