@@ -7,6 +7,7 @@ positions, so that a running maximum or a binary search over all packets never m
 from __future__ import annotations
 
 import itertools
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 import numpy as np
@@ -127,7 +128,7 @@ def drop_translated_copies(headers: Headers) -> Headers:
 
 def trace_segments(headers: Headers, flow: Column) -> Segments:
     """Return the segments for the result of ``sort_into_flows``, in the same order."""
-    queued_s = _measure_queueing(headers)
+    queued_s = _measure_queueing(headers, flow)
     fates: dict[str, Column] = {}
     for rows in _split_between_connections(flow):
         for name, part in _trace_fates(headers[rows], flow[rows]).items():
@@ -237,18 +238,29 @@ def find_first_times(headers: Headers, keys: Column, selected: Column) -> Column
     return times_s
 
 
-def _measure_queueing(headers: Headers) -> Column:
+def _group_by_clock(headers: Headers, flow: Column, offset_s: Column) -> Iterator[Column]:
+    """Yield the rows whose timestamps have one origin.
+
+    Some kernels draw the origin for each pair of hosts, and others for each connection. With the latter, two origins
+    are sometimes close by chance, and their difference would look like a queue.
+    """
+    stamped = np.flatnonzero(headers.stamp)
+    for _, of_host in group_rows(headers.source[stamped] >> 16):
+        rows = stamped[of_host]
+        origins = (offset_s[rows] * 1000).astype(np.int64) >> _CLOCK_BITS
+        is_shared = len(np.unique(flow[rows])) >= 2 * len(np.unique(origins))
+        for _, group in group_rows(origins if is_shared else flow[rows]):
+            yield rows[group]
+
+
+def _measure_queueing(headers: Headers, flow: Column) -> Column:
     """Return ``Segments.queued_s``. TCP timestamps count milliseconds, from an origin that is unknown."""
     queued_s = np.full(len(headers), np.nan)
-    stamped = np.flatnonzero(headers.stamp)
     offset_s = (headers.time_s * 1000 - headers.stamp) % (1 << 32) / 1000
-    clock = headers.source >> 16 << 16 | (offset_s * 1000).astype(np.int64) >> _CLOCK_BITS
-
-    for _, group in group_rows(clock[stamped]):
+    for group in _group_by_clock(headers, flow, offset_s):
         if len(group) < _MIN_CLOCK_SAMPLES:
             continue
-        rows = stamped[group]
-        rows = rows[np.argsort(headers.time_s[rows], kind="stable")]
+        rows = group[np.argsort(headers.time_s[group], kind="stable")]
         offsets_s = offset_s[rows]
         if np.ptp(offsets_s) > _MAX_CLOCK_SPREAD * np.ptp(headers.time_s[rows]):
             continue  # another tick, or two clocks
