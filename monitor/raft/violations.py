@@ -32,11 +32,6 @@ class Violation:
     witnesses: tuple[Witness, ...]
     group: str = ""
 
-    @property
-    def packets(self) -> tuple[int, ...]:
-        """The numbers of the packets that contained these messages."""
-        return tuple(number for witness in self.witnesses for number in (witness.first_packet, witness.last_packet))
-
 
 def witness_of(message: RaftMessage) -> Witness:
     """Return the message as a witness."""

@@ -55,11 +55,6 @@ class Recipe:
         """The server's specification, such as ``etcd@3.4.23``."""
         return f"{self.system}@{self.version}"
 
-    @property
-    def packages(self) -> DebianPackages | None:
-        """The release's packages, if it comes from Debian."""
-        return self.fetch if isinstance(self.fetch, DebianPackages) else None
-
     def list_sources(self) -> list[Fetch]:
         """Return the ways to fill the folder, in the order in which they are tried."""
         if not isinstance(self.fetch, DebianPackages):

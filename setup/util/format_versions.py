@@ -57,8 +57,8 @@ def is_run_config(path: Path) -> bool:
     return texts and all(isinstance(value.get(name), int) for name in ("monotonic_ns", "wall_ns"))
 
 
-def keep_copy(database: sqlite3.Connection, path: Path, found: int) -> Path:
-    """Copy a SQLite file to ``NAME.format-FOUND`` next to it, and return the copy's path. An existing copy is kept."""
+def keep_copy(database: sqlite3.Connection, path: Path, found: int) -> None:
+    """Copy a SQLite file to ``NAME.format-FOUND`` next to it. An existing copy is kept."""
     copy = path.with_name(f"{path.name}.format-{found}")
     if not copy.exists():
         partial = copy.with_name(f"{copy.name}.partial")
@@ -66,4 +66,3 @@ def keep_copy(database: sqlite3.Connection, path: Path, found: int) -> Path:
         with contextlib.closing(sqlite3.connect(partial)) as target:
             database.backup(target)
         partial.replace(copy)
-    return copy

@@ -42,12 +42,11 @@ def remove_own() -> None:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def remove_abandoned(parent: Path, prefix: str, now_s: float) -> list[Path]:
-    """Remove this user's folders with ``prefix`` in ``parent`` that no running process has locked. Return them.
+def remove_abandoned(parent: Path, prefix: str, now_s: float) -> None:
+    """Remove this user's folders with ``prefix`` in ``parent`` that no running process has locked.
 
     Symbolic links, other users' folders and folders younger than a minute (by ``now_s``, seconds since the epoch) stay.
     """
-    removed = []
     for folder in sorted(parent.glob(f"{prefix}*")):
         try:
             lock_fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
@@ -59,9 +58,7 @@ def remove_abandoned(parent: Path, prefix: str, now_s: float) -> list[Path]:
                 continue
             fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
             shutil.rmtree(folder)
-            removed.append(folder)
         except OSError:  # locked: its process runs
             continue
         finally:
             os.close(lock_fd)
-    return removed

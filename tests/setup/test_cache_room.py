@@ -28,7 +28,7 @@ def left(folders):
 
 
 def test_the_least_recently_used_release_goes_first_and_no_more_than_needed(folders):
-    assert [folder.name for folder in make_room(folders, 2500, 100 * DAY)] == ["etcd@3.5.0"]
+    make_room(folders, 2500, 100 * DAY)
     assert left(folders) == ["etcd@3.6.0", "etcd@3.7.0"]
 
 
@@ -38,7 +38,8 @@ def test_what_was_used_within_a_day_stays_however_full_the_cache_is(folders):
 
 
 def test_nothing_goes_while_there_is_room(folders):
-    assert make_room(folders, 3000, 100 * DAY) == []
+    make_room(folders, 3000, 100 * DAY)
+    assert len(left(folders)) == 3
 
 
 def test_using_a_release_makes_it_the_newest(folders):

@@ -18,7 +18,8 @@ from raftmon.setup.util.cache import cache_home
 
 def list_pinned() -> dict[DebianPackages, str]:
     """Return the packages to pin, with the release that they must be (empty: any)."""
-    servers = {recipe.packages: recipe.version for recipe in RECIPES if recipe.packages and recipe.version != NEWEST}
+    pinned = [recipe for recipe in RECIPES if recipe.version != NEWEST]
+    servers = {recipe.fetch: recipe.version for recipe in pinned if isinstance(recipe.fetch, DebianPackages)}
     return servers | dict.fromkeys(TOOLCHAINS, "")
 
 

@@ -32,7 +32,6 @@ class Traits:
     explains: bool = True  # whether it can produce the signs of other causes at all
     is_slowness: bool = False  # a member that stops or starts shows it too
     ends_with_recovery: bool = False  # otherwise its period ends with its last sign
-    look_alikes: tuple[str, ...] = ()  # causes that can produce the same packets at one capture point
     mechanisms: tuple[Mechanism, ...] = ()  # by which a fault or a rule produces it; empty if it can follow from any
 
     @property
@@ -59,7 +58,6 @@ class Cause(StrEnum):
         symptom="contacted {peer} after its removal",
         label="removed member",
         silences=True,
-        look_alikes=("cluster-id",),
         mechanisms=(Mechanism.MEMBERS,),
     )
     CLUSTER_ID = Traits(
@@ -94,7 +92,6 @@ class Cause(StrEnum):
         symptom="was not reached at its peer URL",
         label="wrong peer address",
         silences=False,
-        look_alikes=("refused",),
     )
     UNRESOLVED = Traits(
         name="unresolved",
@@ -103,7 +100,6 @@ class Cause(StrEnum):
         symptom="opened no connection to {peer}",
         label="peer's name not resolved",
         silences=False,
-        look_alikes=("refused", "moved"),
     )
     DEAD = Traits(
         name="dead",
@@ -113,7 +109,6 @@ class Cause(StrEnum):
         label="dead",
         silences=True,
         ends_with_recovery=True,
-        look_alikes=("refused",),
         mechanisms=(Mechanism.KILL,),
     )
     TLS_MISMATCH = Traits(
@@ -123,7 +118,6 @@ class Cause(StrEnum):
         symptom="could not agree on TLS with {peer}",
         label="TLS settings differ",
         silences=True,
-        look_alikes=("rejected",),
     )
     CERTIFICATE = Traits(
         name="certificate",
@@ -185,7 +179,6 @@ class Cause(StrEnum):
         symptom="had no contact with {peer}",
         label="unreachable",
         silences=True,
-        look_alikes=("one-way-loss", "refused"),
         mechanisms=(Mechanism.LOSS, Mechanism.KILL),
     )
     RESET = Traits(
@@ -204,7 +197,6 @@ class Cause(StrEnum):
         symptom="could not open its streams with {peer}",
         label="rejected",
         silences=True,
-        look_alikes=("cluster-id", "version"),
     )
     SLOW_LINK = Traits(
         name="slow-link",
@@ -213,7 +205,6 @@ class Cause(StrEnum):
         symptom="had a slow link with {peer}",
         label="slow link",
         silences=False,
-        look_alikes=("packet-loss",),
         mechanisms=(Mechanism.DELAY, Mechanism.RATE),
     )
     SLOW_MONITOR = Traits(
@@ -241,7 +232,6 @@ class Cause(StrEnum):
         label="slow leader disk",
         silences=False,
         is_slowness=True,
-        look_alikes=("paused", "slow-process"),
         mechanisms=(Mechanism.DISK, Mechanism.MAINTENANCE),
     )
     SLOW_DISK = Traits(
@@ -252,7 +242,6 @@ class Cause(StrEnum):
         label="slow disk",
         silences=False,
         is_slowness=True,
-        look_alikes=("paused", "slow-process"),
         mechanisms=(Mechanism.DISK, Mechanism.MAINTENANCE),
     )
     PAUSED = Traits(

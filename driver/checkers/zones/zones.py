@@ -71,7 +71,6 @@ class Zones:
     group_value: Integers
     group_initial: Flags
     producer: Integers
-    parent: Integers
     root: Integers
     depth: Integers
 
@@ -157,7 +156,7 @@ def group_by_value(seen: Observations, rows: Integers) -> Zones | list[ZoneConfl
     if conflicts:
         return conflicts
     group = np.where(writes, wrote_group, saw_group)
-    return Zones(seen, rows, group, group_key, group_value, initial, producer, parent, root, depth)
+    return Zones(seen, rows, group, group_key, group_value, initial, producer, root, depth)
 
 
 def _distinct(numbers: Integers) -> tuple[Integers, Integers]:

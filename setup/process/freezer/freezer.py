@@ -82,22 +82,20 @@ class HeldTimer(NamedTuple):
     at_ns: int
 
 
-def end_waits(pid: int) -> int:
-    """End the timed waits of a stopped process, and return their number. The process stays stopped.
+def end_waits(pid: int) -> None:
+    """End the timed waits of a stopped process. The process stays stopped.
 
     Each thread is traced briefly. No other thread of raftmon may wait for this process meanwhile.
     """
-    ended = 0
     with contextlib.suppress(OSError):  # it has ended
         for thread in os.listdir(f"/proc/{pid}/task"):
-            ended += _end_wait(int(thread))
-    return ended
+            _end_wait(int(thread))
 
 
-def _end_wait(thread: int) -> bool:
-    """If a stopped thread is in a timed wait, let that system call return EINTR. Return whether it was."""
+def _end_wait(thread: int) -> None:
+    """If a stopped thread is in a timed wait, let that system call return EINTR."""
     if _libc.ptrace(_SEIZE, thread, None, None) != 0:
-        return False
+        return
     try:
         _libc.ptrace(_INTERRUPT, thread, None, None)
         with contextlib.suppress(ChildProcessError):
@@ -105,7 +103,7 @@ def _end_wait(thread: int) -> bool:
 
         registers = (ctypes.c_ulonglong * _REGISTERS)()
         if _libc.ptrace(_GET_REGISTERS, thread, None, ctypes.addressof(registers)) != 0:
-            return False
+            return
         # orig_rax is the interrupted system call (-1: none), and rax the kernel's code for how to restart it.
         result, call = (ctypes.c_longlong(registers[index]).value for index in (_RAX, _ORIGINAL_RAX))
         is_timed_wait = (result == _ERESTART_RESTARTBLOCK and call >= 0) or (
@@ -114,7 +112,6 @@ def _end_wait(thread: int) -> bool:
         if is_timed_wait:
             registers[_RAX] = ctypes.c_ulonglong(_INTERRUPTED).value
             _libc.ptrace(_SET_REGISTERS, thread, None, ctypes.addressof(registers))
-        return is_timed_wait
     finally:
         _libc.ptrace(_DETACH, thread, None, None)
 

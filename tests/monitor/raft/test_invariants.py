@@ -23,6 +23,7 @@ from tests.monitor.raft.wire import (
     entry,
     frame,
     full,
+    list_packets,
     message,
     raftpb,
 )
@@ -104,7 +105,7 @@ FORGED: dict[str, tuple[RaftMessage, ...]] = {
 def test_a_forged_record_breaks_it_and_the_counter_example_names_the_messages(name: str) -> None:
     found = [violation for violation in _broken(*FORGED[name]) if violation.invariant == name]
     assert len(found) == 1
-    assert set(found[0].packets) == {7, 9}
+    assert set(list_packets(found[0])) == {7, 9}
     assert len(found[0].witnesses) == 2
     assert all("->" in witness.sentence for witness in found[0].witnesses)
     assert found[0].sentence
@@ -273,7 +274,7 @@ def test_a_forged_capture_breaks_it_down_to_its_packets() -> None:
     checker = InvariantChecker()
     found = [violation for one in (*wire.messages, *other.messages) for violation in checker.feed(one)]
     assert [violation.invariant for violation in found] == ["log_matching"]
-    assert max(found[0].packets) > 100 > min(found[0].packets)
+    assert max(list_packets(found[0])) > 100 > min(list_packets(found[0]))
 
 
 def test_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:

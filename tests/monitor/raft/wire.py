@@ -9,6 +9,7 @@ from pathlib import Path
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
+from raftmon.monitor.raft.violations import Violation
 
 DATA = Path(__file__).parent / "data"
 GOLDEN = DATA / "reference" / "etcd-3.4.23.pcap.gz"
@@ -195,3 +196,8 @@ def message(
         b"",
         group,
     )
+
+
+def list_packets(violation: Violation) -> list[int]:
+    """The numbers of the packets that contained a violation's messages."""
+    return [number for witness in violation.witnesses for number in (witness.first_packet, witness.last_packet)]

@@ -27,7 +27,7 @@ def test_what_a_killed_process_left_goes_and_everything_else_stays(tmp_path: Pat
     target = _left(tmp_path, "elsewhere")
     (tmp_path / "raftmon-monitor-link").symlink_to(target)
     (tmp_path / "raftmon-monitor-file").write_text("a file")
-    assert remove_abandoned(tmp_path, _KIND, _LATER_S) == [abandoned]
+    remove_abandoned(tmp_path, _KIND, _LATER_S)
     assert not abandoned.exists()
     assert others.is_dir()
     assert (target / "monitor.log").exists()
@@ -36,7 +36,7 @@ def test_what_a_killed_process_left_goes_and_everything_else_stays(tmp_path: Pat
 
 def test_a_young_folder_stays_since_its_process_may_not_have_locked_it(tmp_path: Path) -> None:
     young = _left(tmp_path, "raftmon-monitor-a")
-    assert remove_abandoned(tmp_path, _KIND, os.stat(young).st_mtime + 1) == []
+    remove_abandoned(tmp_path, _KIND, os.stat(young).st_mtime + 1)
     assert young.is_dir()
 
 
@@ -45,6 +45,6 @@ def test_the_folder_of_a_running_process_stays_until_it_ends(tmp_path: Path, mon
     with temporary_folder(_KIND) as folder:
         assert folder.parent == tmp_path
         assert folder.stat().st_mode & 0o777 == 0o700
-        assert remove_abandoned(tmp_path, _KIND, _LATER_S) == []
+        remove_abandoned(tmp_path, _KIND, _LATER_S)
         assert folder.is_dir()
     assert not folder.exists()

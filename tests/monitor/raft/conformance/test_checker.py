@@ -15,7 +15,7 @@ from raftmon.monitor.raft.conformance.rules import RULES, UNSEEN, WHOLE_RECORD, 
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
 from raftmon.monitor.raft.violations import Violation
-from tests.monitor.raft.wire import DATA, GOLDEN, message
+from tests.monitor.raft.wire import DATA, GOLDEN, list_packets, message
 
 LATER = Channel(99, "message", "etcd", "n2", "n1", opened_ns=5_000_000)
 ELSEWHERE = Channel(77, "message", "etcd", "n2", "n1")
@@ -175,7 +175,7 @@ OF_THE_WHOLE = "sent_all"
 def test_a_forged_record_breaks_it_and_names_the_message(name: str) -> None:
     found = broken(*FORGED[name])
     assert [violation.invariant for violation in found] == [name]
-    assert 9 in found[0].packets
+    assert 9 in list_packets(found[0])
 
 
 @pytest.mark.parametrize("name", sorted({*WHOLE_RECORD} - {OF_THE_WHOLE}))
