@@ -26,6 +26,7 @@ from raftmon.adapters.etcd.endpoint import Endpoint, LoginFailed, Metadata, make
 from raftmon.adapters.etcd.plain_grpc import CallFailed
 from raftmon.adapters.tls_identity import NODE_NAME, TlsIdentity
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.util.background import run_in_background
 
 # gRPC's fork handlers would delay a process that starts others. Nothing here forks without exec.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
@@ -476,19 +477,13 @@ def watch_slowly(api: EtcdApi, key: str) -> str | None:
         time.sleep(_READ_PAUSE_S)
 
     # A lost event shows only when a later one arrives, so keep writing.
-    stopped = threading.Event()
-    writer = threading.Thread(target=_write_until, args=(api, key, stopped))
-    writer.start()
-    try:
+    with run_in_background(partial(_write_until, api, key), "writer"):
         ended: set[int] = set()
         while len(ended) < _WATCHES:  # each watch sends an event from after the compaction, or is cancelled
             response = next(stream)
             responses.append(response)
             if response.compacted or response.events[-1].revision > written[-1]:
                 ended.add(response.watch)
-    finally:
-        stopped.set()
-        writer.join()
     return gap(responses, written)
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import enum
-import itertools
 import math
 from collections.abc import Callable, Generator, Iterable
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass
 from typing import TypeVar
+
+from raftmon.driver.trials.scheduling import side_by_side
 
 Case = TypeVar("Case")
 
@@ -116,20 +116,5 @@ def _run_attempts(
     """Yield the outcomes in the order in which the attempts end. A single job runs in the calling thread."""
     if jobs == 1:
         yield from map(attempt, cases)
-        return
-
-    remaining = iter(cases)
-    running: set[Future[Repeats | bool]] = set()
-    threads = ThreadPoolExecutor(jobs)
-    try:
-        while True:
-            for case in itertools.islice(remaining, jobs - len(running)):
-                running.add(threads.submit(attempt, case))
-            if not running:
-                return
-
-            finished, running = wait(running, return_when=FIRST_COMPLETED)
-            for future in finished:
-                yield future.result()
-    finally:
-        threads.shutdown(wait=False)
+    else:
+        yield from (outcome for _, outcome in side_by_side(cases, lambda: jobs, attempt))

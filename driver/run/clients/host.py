@@ -8,7 +8,6 @@ failed. Times are CLOCK_MONOTONIC, in ns.
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import gc
 import os
@@ -20,7 +19,6 @@ import threading
 import time
 import traceback
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -39,6 +37,7 @@ from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, RaftmonError
 from raftmon.setup.plugins.user_code import compatible_call, place_in_user_code, with_place
 from raftmon.setup.process.limits import uncollected
 from raftmon.setup.topology import Host
+from raftmon.setup.util.background import run_in_background
 
 FLUSH_S = 0.04
 _SOON_S = 0.004  # how long it waits for an order while clients connect, which delays the whole run
@@ -149,7 +148,8 @@ class _Host:
         left_out = sorted({sentence for worker in self.workers for sentence in worker.left_out})
         self.say({"event": "connected", "refused": refused, "left_out": left_out})
 
-        with self._watching_for_stalls():
+        # A thread watches, because the main thread also waits for the disk, which the clients do not.
+        with run_in_background(StallDetector(self._report_stall).watch, "stalls"):
             self._wait_for_workers()
         self._start_signal.stop()
         self._check_workers()
@@ -158,18 +158,6 @@ class _Host:
         unsent = sum(worker.count_unsent() for worker in self.workers)
         self.say({"event": "done", "open": sum(worker.is_alive() for worker in self.workers), "unsent": unsent})
         return 0
-
-    @contextlib.contextmanager
-    def _watching_for_stalls(self) -> Iterator[None]:
-        """A thread watches, because the main thread also waits for the disk, which the clients do not."""
-        ended = threading.Event()
-        thread = threading.Thread(target=StallDetector(self._report_stall).watch, args=(ended,), name="stalls")
-        thread.start()
-        try:
-            yield
-        finally:
-            ended.set()
-            thread.join()
 
     def _report_stall(self, start_ns: int, stop_ns: int) -> None:
         if self._begun and stop_ns > self._start_signal.begin_ns:

@@ -27,6 +27,7 @@ from raftmon.monitor.recorder.leader_board import Heads, read_heads, record_now_
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.topology import Host, Topology
+from raftmon.setup.util.background import run_in_background
 from raftmon.setup.util.eventlog import EventLog
 from raftmon.setup.util.events import Status, StatusUnknown
 
@@ -249,9 +250,8 @@ def log_statuses(ask: Callable[[float], Views], log: EventLog, poll_s: float = P
 
     ``ask`` takes a time limit in seconds, and returns each running node's report (``Cluster.statuses``).
     """
-    stopped = threading.Event()
 
-    def watch() -> None:
+    def watch(stopped: threading.Event) -> None:
         previous: Views = {}
         while True:
             try:
@@ -272,10 +272,5 @@ def log_statuses(ask: Callable[[float], Views], log: EventLog, poll_s: float = P
             if stopped.wait(poll_s):
                 return
 
-    thread = threading.Thread(target=watch, name="status", daemon=True)
-    thread.start()
-    try:
+    with run_in_background(watch, "status"):
         yield
-    finally:
-        stopped.set()
-        thread.join()

@@ -10,6 +10,7 @@ import contextlib
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from typing import Protocol
 
 from raftmon.driver.run.cluster.options import ClusterOptions
@@ -19,6 +20,7 @@ from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.fidelity import describe_starvation
 from raftmon.setup.errors import NotFormed, RaftmonError
 from raftmon.setup.process.node import NodeProcess, NodeStartError
+from raftmon.setup.util.background import run_in_background
 from raftmon.setup.util.waiting import TIMEOUT_MARK, find_mark
 
 _POLL_S = 0.5
@@ -67,15 +69,9 @@ class StartGuard:
             return
 
         watch = RuleWatch(cluster.monitor)
-        over = threading.Event()
-        thread = threading.Thread(target=self._lift_if_overdue, args=(watch, missing, overdue_s, over), daemon=True)
-        thread.start()
         try:
-            try:
+            with run_in_background(partial(self._lift_if_overdue, watch, missing, overdue_s), "start-guard"):
                 yield
-            finally:
-                over.set()
-                thread.join()
         except (NodeStartError, NotFormed) as error:
             reason = self._lifted_because or self._describe(watch, missing)
             wait_ns = find_mark(error, TIMEOUT_MARK)
