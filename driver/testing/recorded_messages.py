@@ -18,7 +18,7 @@ from raftmon.monitor.raft.database.query import (
     select_forged,
     select_messages,
 )
-from raftmon.monitor.raft.database.reading import open_messages
+from raftmon.monitor.raft.database.reading import open_messages, parse_head
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import MessageHead, kinds_asked
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -111,19 +111,7 @@ def await_recorder(folder: Path) -> bool:
 
 def parse_row(database: sqlite3.Connection, row: sqlite3.Row) -> Message:
     """Return the message in a row of the table ``messages``."""
-    head = MessageHead(
-        kind=row["kind"],
-        carrier="recorded",
-        term=row["term"],
-        log_term=row["log_term"],
-        index=row["log_index"],
-        entries=row["entries"],
-        commit=row["commit_index"],
-        size=row["size"],
-        context=row["context"],
-        group=row["grp"],
-        reject=bool(row["reject"]),
-    )
+    head = parse_head(row, "recorded")
     if row["entries"]:
         entries = database.execute("SELECT key, operation FROM entries WHERE message = ?", (row["id"],))
         for key, operation in entries:

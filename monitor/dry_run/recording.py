@@ -22,11 +22,11 @@ from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.contents import list_message_nodes, read_wall_offset_ns
 from raftmon.monitor.raft.database.location import MESSAGES_FILE, locate_messages
 from raftmon.monitor.raft.database.query import Filter, first_time, read_meta, select_messages
-from raftmon.monitor.raft.database.reading import open_messages
+from raftmon.monitor.raft.database.reading import open_messages, parse_head
 from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.filters.fields import CONTEXT_BYTES
-from raftmon.monitor.raft.message import Entry, LoggedOperation, MessageHead
+from raftmon.monitor.raft.message import Entry, LoggedOperation
 from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.monitor.splice.segments import parse
 from raftmon.setup.errors import InputError
@@ -139,18 +139,9 @@ class RecordedTraffic:
 
     def _read_message(self, row: sqlite3.Row) -> Iterator[MessageSample]:
         """Yield a row of the table ``messages`` as a sample, unless its sender or receiver is unknown."""
-        head = MessageHead(
-            kind=row["kind"],
-            carrier=row["channel"],
-            term=row["term"],
-            log_term=row["log_term"],
-            index=row["log_index"],
-            entries=row["entries"],
-            commit=row["commit_index"],
-            size=row["size"],
-            context=row["context"],
-            group=row["grp"],
-            reject=bool(row["reject"]),
+        head = parse_head(
+            row,
+            row["channel"],
             reject_hint=row["reject_hint"],
             snapshot_index=row["snapshot_index"],
             first_index=row["first_index"],

@@ -23,7 +23,7 @@ from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.raft.decoder import Decoder
-from raftmon.monitor.raft.message import RaftMessage
+from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.format_versions import check_format
@@ -222,6 +222,24 @@ def read_message(connection: sqlite3.Connection, number: int) -> sqlite3.Row:
     """Return the row of ``messages`` with this id, which must exist."""
     row: sqlite3.Row = connection.execute("SELECT * FROM messages WHERE id = ?", (number,)).fetchone()
     return row
+
+
+def parse_head(row: sqlite3.Row, carrier: str, **more: Any) -> MessageHead:
+    """Return the header in a row of ``messages``, without its entries' operations. ``more`` are further fields."""
+    return MessageHead(
+        kind=row["kind"],
+        carrier=carrier,
+        term=row["term"],
+        log_term=row["log_term"],
+        index=row["log_index"],
+        entries=row["entries"],
+        commit=row["commit_index"],
+        size=row["size"],
+        context=row["context"],
+        group=row["grp"],
+        reject=bool(row["reject"]),
+        **more,
+    )
 
 
 def find_recorded(record: Path, capture: Path, number: int, codecs: Sequence[Codec] = BUILT_IN) -> RaftMessage:
