@@ -137,7 +137,7 @@ def list_faults(results: StoredResults, log: RunLog, counters: StoredCounters) -
     steps = list(_list_logged_steps(log, counters))
     rules = []
     with DamageGuard("the rules"):
-        rules = list(_list_rules(counters, log, (results.get("config") or {}).get("topology", "simple")))
+        rules = list(_list_rules(counters, log))
         steps += [
             _read_window({**row, "name": "cut" if row["links"] else row["name"], "did": row["rule"]}, log)
             for row in counters.get("rule_windows") or ()
@@ -259,13 +259,14 @@ def _read_delay_s(rule: str) -> float | None:
     return (action.ms + action.jitter_ms) / 1000 if isinstance(action, Delay) else None
 
 
-def _list_rules(counters: StoredCounters, log: RunLog, topology: str) -> Iterator[ActedFault]:
+def _list_rules(counters: StoredCounters, log: RunLog) -> Iterator[ActedFault]:
+    has_topology = any(start.config.get("topology", "simple") != "simple" for start in log.select(events.RunStarted))
     for row in counters.get("rule_windows") or ():
         if not is_fault_rule(counters, row["name"]):
             rule = _read_window({**row, "name": f"rule {row['name']}", "did": describe_window(counters, row)}, log)
             rule = rule._replace(has_acted=bool(row["hits"]), is_setup=not is_user_rule(counters, row["name"]))
             if rule.is_setup and (option := _TOPOLOGY_OPTIONS.get(row["name"].partition("-")[0])):
-                option = option if topology == "simple" else "--topology"
+                option = "--topology" if has_topology else option
                 rule = rule._replace(option=option, did=f"{option}: {row['rule']}")
             yield rule
     for span in counters.get("rule_hits") or ():

@@ -100,7 +100,8 @@ def add_outages(
         tenures = list(list_reported_tenures(account.log, account.members, of_cluster))
         account = replace(account, raft=replace(account.raft, tenures=tenures))
 
-    asked = [requests.node for requests in everyone if requests.node]
+    # The final reads ask every node, but they come after ``end_ns``.
+    asked = [own.node for own in everyone if own.node and len(own.select_calls(account.zero_ns, own.end_ns))]
     incidents: list[Incident] = []
     rows = []
     with open_if_readable(folder.path) as wire:

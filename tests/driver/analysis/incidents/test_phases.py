@@ -16,7 +16,7 @@ from raftmon.driver.histories.outage import Outage
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.treatment import RuleEffect
-from raftmon.setup.util.events import MemberChanged, NodeStarted, OperationCalled, RuleSignalled, Status
+from raftmon.setup.util.events import MemberChanged, NodeStarted, OperationCalled, RuleSignalled, RunStarted, Status
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
 from tests.driver.analysis.account.test_roles import MS, WAITED, elect_n2, lead
@@ -425,7 +425,7 @@ def test_a_fault_on_messages_has_only_the_kind_of_its_own_rule():
 def test_a_rule_of_the_topology_has_the_name_of_its_option(owner, topology, name):
     window = {"name": "loss-1", "rule": "all loss 5%", "start_ns": 1, "stop_ns": None, "links": [], "hits": 9}
     counters = {"rule_windows": [window], "rule_owners": {"loss-1": owner}}
-    (fault,) = list_faults({"config": {"topology": topology}}, RunLog(), counters)
+    (fault,) = list_faults({}, RunLog([RunStarted(config={"topology": topology})]), counters)
     assert (fault.name, fault.label) == ("rule loss-1", name)
 
 

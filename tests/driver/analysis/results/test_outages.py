@@ -231,6 +231,7 @@ def test_the_latency_of_the_topology_is_no_outage(measure, delay_s, took_ms, cou
 
 @pytest.mark.parametrize(("nodes", "only_asked"), [(["n1"], "n1"), (["n1", "n2"], None)])
 def test_an_outage_of_the_cluster_says_if_the_clients_tried_one_node(measure, nodes, only_asked):
-    (incident,) = measure(*(ask(node, 1000, 3000) for node in nodes), members=("n1", "n2", "n3")).incidents
+    final_read = [Operation(3, "read", "k", 1, 9100 * MS, 9101 * MS, Outcome.OK, node="n3")]
+    (incident,) = measure(*(ask(node, 1000, 3000) for node in nodes), final_read, members=("n1", "n2", "n3")).incidents
     assert (incident.node, incident.only_asked) == (None, only_asked)
     assert ("; the clients asked only n1" in Incident.from_json(incident.to_json()).describe()) == bool(only_asked)
