@@ -305,7 +305,7 @@ def _print_comparison(runs: Sequence[ComparedRun]) -> None:
             failovers = {system: [row.longest_failover_ms for row in rows] for system, rows in by_system.items()}
             print_wrapped(rank_failovers(failovers, len(experiments)))
         print()
-    print_wrapped(f"{LEGEND} Ranges are in parentheses. {METHOD}")
+    print_wrapped(f"{LEGEND} Ranges are in parentheses.\n{METHOD}")
 
 
 def _format_runs(system: str, rows: Sequence[RunRow]) -> Iterator[str]:

@@ -112,8 +112,7 @@ def main(arguments: argparse.Namespace) -> int:
             write_parquet(rows, arguments.parquet)
 
         if arguments.json:
-            output = {"path": str(sweep.folder), "count": sweep.matrix.count, "done": len(rows), "runs": rows}
-            print_json(output)
+            print_json({"path": str(sweep.folder), "count": sweep.matrix.count, "done": len(rows), "runs": rows})
         else:
             show(summary_table(rows), 140)
             print(f"{len(rows)} of {sweep.matrix.count} runs; every run is a row of {sweep.folder / 'runs.csv'}")

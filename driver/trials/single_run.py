@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from statistics import median
+from statistics import median, median_high, median_low
 from typing import Any, Protocol
 
 import orjson
@@ -193,6 +193,11 @@ def row_of(results: Mapping[str, Any]) -> RunRow:
         path=results.get("path"),
         results=results,
     )
+
+
+def choose_median(values: Sequence[float]) -> float:
+    """Return the median to show. An outage of 0 is only below the threshold, so 0 is not averaged with a length."""
+    return median(values) if median_low(values) else median_high(values)
 
 
 def find_median_outage(rows: Iterable[Mapping[str, Any]]) -> tuple[float | None, bool]:

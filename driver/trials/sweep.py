@@ -20,7 +20,6 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from statistics import median
 from typing import Any
 from xml.etree import ElementTree as ET
 
@@ -32,7 +31,7 @@ from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.run_folder import RunFolder, check_name, json_object
 from raftmon.driver.trials.campaign import Workers
 from raftmon.driver.trials.matrix import Cell, Matrix
-from raftmon.driver.trials.single_run import COLUMNS, LEGEND, RunRow, find_median_outage, row_of
+from raftmon.driver.trials.single_run import COLUMNS, LEGEND, RunRow, choose_median, find_median_outage, row_of
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
 from raftmon.setup.util.format_versions import check_format, keep_copy
 from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
@@ -341,7 +340,7 @@ def _format_median(rows: Sequence[Mapping[str, Any]], name: str, template: str) 
     for column, mark in ((name, ""), (_OLDER_COLUMN.get(name, name), "*")):
         if values := [row[column] for row in rows if row.get(column) is not None]:
             at_least = name == "outage_ms" and find_median_outage(rows)[1]
-            return qualify(template.format(median(values)), at_least=at_least) + mark
+            return qualify(template.format(choose_median(values)), at_least=at_least) + mark
     return "–"
 
 

@@ -145,7 +145,7 @@ def test_the_kept_messages_of_format_3_open_whole(tmp_path: Path, capsys: pytest
     assert statistics["losses"].items() >= {"lost": 7, "late": 6, "unknown": 0, "copies": 10, "forged": 1}.items()
 
 
-@pytest.mark.parametrize("number", [2, 3])
+@pytest.mark.parametrize("number", [2, 3, 4])
 def test_the_kept_ledger_of_each_format_opens_whole(tmp_path: Path, number: int) -> None:
     path = Path(shutil.copy(Path(__file__).with_name("formats") / f"ledger-{number}.sqlite", tmp_path))
     with contextlib.closing(Ledger(path)) as ledger:

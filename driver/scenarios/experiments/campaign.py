@@ -57,8 +57,7 @@ def run_campaign(config: CampaignConfig, say: Callable[[str], None]) -> list[Exp
 
     for system in config.systems:
         objections = [why_not(scenario, system.system) for scenario in config.experiments]
-        reasons = {reason for reason in objections if reason is not None}
-        if reasons:
+        if reasons := set(filter(None, objections)):
             say(f"{system.label}: no scenario of five nodes: {', '.join(reasons)}")
 
     results = list(earlier)

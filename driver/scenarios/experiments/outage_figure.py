@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import statistics
 from collections.abc import Iterator, Sequence
 
 from raftmon.driver.histories.outages import OUTAGE_MS
@@ -10,6 +9,7 @@ from raftmon.driver.scenarios.experiments import svg
 from raftmon.driver.scenarios.experiments.published import ExperimentResult, Measurements
 from raftmon.driver.scenarios.experiments.svg import Axis, draw, draw_line, draw_text
 from raftmon.driver.scenarios.experiments.tables import by_cell, list_axes
+from raftmon.driver.trials.single_run import choose_median
 
 _TITLE = "Longest outage of the whole cluster (median; line: least to most)"
 _LEFT = 140
@@ -59,7 +59,7 @@ def _draw_bar(runs: Sequence[Measurements], axis: Axis, y: float, *, is_invalid:
         return
 
     outages_s = [run.whole_outage_ms / 1000 for run in runs]
-    median_s = statistics.median(outages_s)
+    median_s = choose_median(outages_s)
     colour = svg.RED if any(run.outage_ms >= OUTAGE_MS for run in runs) else svg.BLUE
     width = axis.place(median_s) - axis.origin
     yield draw("rect", x=axis.origin, y=y - _BAR_HEIGHT / 2, width=width, height=_BAR_HEIGHT, fill=colour)

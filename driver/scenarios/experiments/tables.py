@@ -11,6 +11,7 @@ from dataclasses import asdict
 from raftmon.driver.escaping import markdown_table
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.scenarios.experiments.published import EXPERIMENTS, MEASURES, ExperimentResult, Measurements
+from raftmon.driver.trials.single_run import choose_median
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.grouping import group_pairs
 
@@ -30,7 +31,7 @@ def spread(values: Sequence[float], *, seconds: bool = False, style: str = "g") 
     """Format the median, with the range if the values differ: ``1.9 (1.2–2.4)``. ``seconds``: convert ms to s."""
     if not values:
         return "–"
-    numbers = (statistics.median(values), min(values), max(values))
+    numbers = (choose_median(values), min(values), max(values))
     median, lowest, highest = (f"{number / 1000:.1f}" if seconds else f"{number:{style}}" for number in numbers)
     return median if lowest == highest else f"{median} ({lowest}–{highest})"
 

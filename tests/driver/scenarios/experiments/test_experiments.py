@@ -144,6 +144,8 @@ def test_a_csv_file_gives_back_what_was_written():
 
 def test_a_cell_is_a_median_with_its_spread():
     assert spread([1500.0, 2500.0, 1600.0], seconds=True) == "1.6 (1.5–2.5)"
+    assert spread([0, 0, 614, 638]) == "614 (0–638)"  # no outage is as short as 307 ms
+    assert spread([0, 600, 614, 638]) == "607 (0–638)"
     assert spread([3]) == "3"
 
 
