@@ -18,9 +18,12 @@ from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.storage.stored_results import ExplanationRow
+from raftmon.monitor.raft.database.reading import open_if_readable
 from raftmon.setup.binaries.servers import ServerMissing
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
+
+_FORGED = "SELECT DISTINCT kind || ' from ' || source || ' to ' || target FROM forged WHERE delivered"
 
 
 def call_play(play: Play, stage: Stage) -> PlayResult:
@@ -62,16 +65,12 @@ class ScenarioExecution:
             ending = PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=str(error), mistake=False)
 
         result: AttemptResult = {
-            "outcome": ending["outcome"],
-            "sentence": ending["sentence"],
-            "mistake": ending["mistake"],
+            **ending,  # type: ignore[typeddict-item]  # mypy suspects further keys in it
             "seconds": round(time.monotonic() - began_s, 2),
             "run": str(folder.path),
             "began_s": self.request.began_s,
             "ended_s": time.time(),
         }
-        if "missing" in ending:
-            result["missing"] = ending["missing"]
 
         self.conclude(folder, result)
         folder.hand_over()
@@ -139,6 +138,8 @@ class ScenarioExecution:
             with contextlib.suppress(RaftmonError):  # its anomalies may be neither in the history nor on the wire
                 explanations = [explanation.to_json() for explanation in explain_run(folder)]
         result["blame"] = [explanation["blame"] for explanation in explanations]
+        with open_if_readable(folder.path) as wire:
+            result["forged"] = [sentence for (sentence,) in wire.execute(_FORGED)] if wire else []
         result["ended_s"] = time.time()
 
         summary = {

@@ -67,4 +67,5 @@ class AttemptResult(PlayResult):
     began_s: float  # UNIX time
     ended_s: float
     blame: NotRequired[list[Any]]
+    forged: NotRequired[list[str]]  # such as "MsgTimeoutNow from n1 to n3"
     experiment: NotRequired[ExperimentFindings]

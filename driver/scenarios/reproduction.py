@@ -152,7 +152,7 @@ class _Progress:
         shown = outcome["outcome"] == AttemptOutcome.SHOWN
         was_reported_before = shown and side.shown != 1
         if outcome["sentence"] and not was_reported_before:
-            lines = [outcome["sentence"]]
+            lines = [outcome["sentence"], *(f"forged: {message}" for message in outcome.get("forged", []))]
             if shown and scenario.promise:
                 lines.append(f"promised: {scenario.promise} {scenario.promise_source}".strip())
             lines += [f"root cause: {blame}" for blame in dict.fromkeys(outcome.get("blame", []))]

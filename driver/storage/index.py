@@ -171,7 +171,8 @@ def attempt_words(scenario: ScenarioRow) -> list[str]:
     """Return the result of an attempt at a scenario (``scenario`` of results.json) in sentences."""
     sentences = [scenario.get("title"), f"{scenario.get('outcome')}: {scenario.get('sentence') or 'nothing was seen'}"]
     sentences += [f"needs: {scenario['needs']}"] if scenario.get("needs") else []
-    sentences += [f"root cause: {cause}" for cause in scenario.get("blame") or ()]
+    sentences += [f"forged: {message}" for message in scenario.get("forged") or ()]
+    sentences += [f"root cause: {cause}" for cause in dict.fromkeys(scenario.get("blame") or ())]
     return [str(sentence) for sentence in sentences if sentence]
 
 

@@ -142,6 +142,7 @@ class ScenarioRow(TypedDict, total=False):
     sentence: str | None
     needs: str | None
     blame: list[str]
+    forged: list[str]
     sources: list[str]
 
 

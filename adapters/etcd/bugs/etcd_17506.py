@@ -9,7 +9,7 @@ from raftmon.scenario import CouldNotSetUp, Scenario, Stage, without
 
 SCENARIO = Scenario(
     seen="the time to live of a lease is 9,223,372,036 s",
-    needs="a new leader whose first entry is not acknowledged yet",
+    needs="a new leader (by a forged MsgTimeoutNow) whose first entry is unacknowledged",
     affected=("etcd@3.4.23", "etcd@3.5.1"),
     control=("etcd@3.5.16",),
     leader="n1",

@@ -3,6 +3,7 @@
 A node that waits 500 ms for its read index asks again, and an affected version uses the same ID. If the second request
 is late, the leader treats it as new, and an old heartbeat response with this ID as its confirmation. This also confirms
 all reads that were waiting before. Unlike in ``etcd-copied-read``, no message is copied: three are only late.
+A forged MsgTimeoutNow elects the successor while the old leader, with a timeout of 8 s, still trusts its quorum.
 """
 
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +13,7 @@ from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
     seen="a read through the old leader misses a write that was acknowledged before it began",
-    needs="three messages of a read are late; the leader is cut off and replaced",
+    needs="three messages of a read are late; the leader is cut off; a forged MsgTimeoutNow replaces it",
     affected=("etcd@3.5.16", "etcd@3.4.23", "etcd@3.5.1"),
     control=("etcd@3.5.30",),
     options={"election_ms": 8000},

@@ -8,7 +8,7 @@ from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
     seen="on the wire, the commit index rises to an entry of an earlier term (rule commit_own_term)",
-    needs="a leader whose entries reached no follower leads again, and its first own entry is lost",
+    needs="a leader with unreplicated entries, deposed by a forged MsgVote, leads again; its first own entry is lost",
     affected=("pysyncobj@0.3.11",),
     control=("pysyncobj@0.3.17",),
     newest_tried="0.3.17",

@@ -4,7 +4,7 @@ from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
     seen="on the wire, a node is in an earlier term after the restart (rule term_remembered)",
-    needs="all nodes are restarted at once, in a term beyond the first",
+    needs="all nodes restart at once, after a forged MsgVote raised the term",
     affected=("pysyncobj@0.3.11",),
     control=("pysyncobj@0.3.17",),
     newest_tried="0.3.17",

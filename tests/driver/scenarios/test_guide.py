@@ -1,6 +1,7 @@
 """The scenario of docs/scenarios.md gives the result that the page states."""
 
 import json
+import re
 import subprocess
 from pathlib import Path
 
@@ -30,3 +31,13 @@ def test_two_copies_of_the_example_need_different_names(tmp_path: Path, capsys) 
     for file in files:
         file.write_text(EXAMPLE)
     assert "also called lost-write" in refused(capsys, "reproduce", *map(str, files))
+
+
+@pytest.mark.servers
+@pytest.mark.parametrize(("name", "forged"), [("etcd-17506", ["MsgTimeoutNow from n1 to n2"]), ("etcd-18089", [])])
+def test_an_attempt_says_which_messages_it_forged(tmp_path: Path, name: str, forged: list[str]) -> None:
+    command = command_line("reproduce", name, "--only", "affected", "--repeat", 1)
+    process = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=300, check=False)
+    output = process.stdout + process.stderr
+    assert ": shown" in output
+    assert re.findall("forged: (.*)", output) == forged
