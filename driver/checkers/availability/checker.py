@@ -259,7 +259,7 @@ class Label(enum.StrEnum):
 _SENTENCES = {
     Label.CP: "Consistent, partially unavailable (CP).",
     Label.AP: "Available and inconsistent (AP): every node answered reads or updates during the partition.",
-    Label.NEITHER: "Neither consistent nor available during a partition, or not both without any fault.",
+    Label.NEITHER: "Neither consistent nor available during a partition.",
     Label.INCONSISTENT: "Inconsistent, though no node was cut off from the others.",
     Label.BOTH: "Consistent and available, but no fault was injected.",
     Label.UNHURT: "Consistent and available: the clients felt no cut.",
@@ -267,6 +267,7 @@ _SENTENCES = {
     Label.UNKNOWN: "Whether it was consistent is unknown.",
 }
 """The incidents say for how long clients waited, and why."""
+_NEITHER_WITHOUT_FAULTS = "Not both consistent and available, though no fault was injected."
 
 
 def find_unserved(
@@ -384,9 +385,10 @@ class Availability:
         evidence = [_describe_anomaly(windows, self.consistency)] if combine(self.consistency) is Valid.NO else []
         for period in find_unserved(served, windows, by_best_kind=False):
             evidence.append(f"During {period.window}, {period.node} {_describe_share(period)}.")
+        summary = _NEITHER_WITHOUT_FAULTS if label is Label.NEITHER and not windows else _SENTENCES[label]
         details = {
             "label": label.value,
-            "sentence": _SENTENCES[label],
+            "sentence": summary,
             "how": " ".join(evidence),
             "served": [asdict(period) for period in served],
             "windows": [
@@ -398,7 +400,7 @@ class Availability:
             "waits_ms": dict(self.waits_ms),
         }
 
-        sentence = " ".join([_SENTENCES[label], *evidence])
+        sentence = " ".join([summary, *evidence])
         if self.disturbed:
             sentence += f" {DISTURBED}"
         return Result(Valid.YES if served else Valid.UNKNOWN, self.name, sentence, details)

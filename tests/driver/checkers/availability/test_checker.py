@@ -152,6 +152,11 @@ def test_neither():
     assert label(Availability([], [GOOD]).check(run(lambda node, ms: ms % 30 == 0))) == Label.NEITHER
 
 
+@pytest.mark.parametrize(("windows", "words"), [([CUT], "during a partition."), ([], "though no fault was injected.")])
+def test_neither_says_only_the_half_that_applies(windows, words):
+    assert Availability(windows, [wrong(1500)]).check(run(cut_off)).details["sentence"].endswith(words)
+
+
 def test_both_only_without_faults():
     assert label(Availability([], [GOOD]).check(run(lambda node, ms: True))) == Label.BOTH
 
