@@ -101,6 +101,8 @@ class AdapterHooks:
         maps the bytes of a login on the wire to as many without the secret, which replace them in a run's recordings
     ``inspect_restored(node, timeout_s)``
         called with one node when a cluster serves the data of a backup, before any client works
+    ``log_elections()``
+        makes the servers log their elections; ``raftmon run`` calls it
     """
 
     nodes_needed: bool = True
@@ -130,6 +132,7 @@ class AdapterHooks:
     secret_options: Collection[str] = ()
     login_masks: Mapping[bytes, bytes] = field(default_factory=dict)
     inspect_restored: Any = lambda _node, _timeout_s: None
+    log_elections: Any = lambda: None
 
 
 def hooks(adapter: object) -> AdapterHooks:

@@ -47,6 +47,7 @@ from raftmon.driver.storage.atomic_write import refuse_source
 from raftmon.driver.storage.older_runs import upgrade_results
 from raftmon.driver.storage.output_kinds import PAGE
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
+from raftmon.driver.storage.system_title import read_system
 from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
@@ -369,6 +370,8 @@ def _print_history_summary(name: str, history: History) -> None:
     processes = len(set(history.columns.process.tolist()))
     print(f"{name}: {len(history):,} operations of {processes:,} processes, read as {history.meta.format}")
     if history.meta.folder is not None:
+        if system := read_system(history.meta.folder):
+            print(f"system: {system}")
         for sentence in describe_interventions(RunFolder(history.meta.folder).counters()):
             print(sentence)
     if history.meta.read_as:

@@ -24,14 +24,12 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.topologies.registry import honour_latency
 from raftmon.driver.scenarios.experiments.reckon import FAILURES, count_clients
 from raftmon.driver.storage.output_kinds import RECKON_RESULTS
-from raftmon.setup.binaries.servers import spec_of
 from raftmon.setup.errors import InputError
 
 _SYSTEMS = {
     "etcd": "etcd-no-pre-vote",  # reckon's etcd is 3.4, in which pre-vote is off
     "zookeeper-fle": "zookeeper",
 }
-_PRE_VOTE = {"etcd-no-pre-vote": " without pre-vote", "etcd-pre-vote": " with pre-vote"}
 _FEWEST_THREADS = 32
 _IGNORED = ("--client", "--system_logs", "--data-dir", "--new_client_per_request", "--delay_interval")
 
@@ -85,11 +83,10 @@ def main(arguments: argparse.Namespace) -> int:
     warn_of_ignored("reckon", arguments, _find_inapplicable(arguments))
 
     folder, results, console = carry_out(config, arguments.store, make_shell(config) if arguments.debug else None)
-    summary = box(results, str(folder.path), verbose=arguments.verbose, system=_describe_system(config))
-    console.print(summary, crop=False)
+    console.print(box(results, str(folder.path), verbose=arguments.verbose), crop=False)
     if not arguments.debug:
         count = write_results(folder, target)
-        console.print(f"{count} results in reckon's format: {target}")
+        console.print(f"{count} results of {config.clients:,} client threads in reckon's format: {target}")
     return results.valid.exit_status
 
 
@@ -103,13 +100,6 @@ def _find_inapplicable(arguments: argparse.Namespace) -> Iterator[tuple[Sequence
         yield ["--number-clients"], "on wan, which has a client host per node"
     if "election_ms" not in _system_options(arguments):
         yield ["--failure-timeout"], f"on {arguments.system_type}"
-
-
-def _describe_system(config: RunConfig) -> str:
-    text = (spec_of(config.server or "") or config.system_name) + _PRE_VOTE.get(config.system, "")
-    if "election_ms" in config.options:
-        text += f", election timeout {config.options['election_ms']} ms"
-    return f"{text}, {config.clients:,} client threads"
 
 
 def config_of(arguments: argparse.Namespace) -> RunConfig:

@@ -17,6 +17,7 @@ from raftmon.driver.cli.console import print_json
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.index import FIELDS, select_runs
+from raftmon.driver.storage.system_title import read_system
 from raftmon.driver.wrapping import print_columns, terminal_columns
 
 _NAME_FIELDS = ("name", "verdict", "system", "server", "workload", "fault")
@@ -55,11 +56,11 @@ def _note_absent_names(names: list[tuple[str, str]], store: Path) -> None:
 
 
 def _print_runs(runs: list[dict[str, Any]], store: Path) -> None:
-    """Print a row per run. If the terminal is too narrow for that, leave out the store, which all paths begin with."""
-    rows = [[run["verdict"], f"{run['size_mb']:.1f} MB", run["server"] or run["system"] or "?"] for run in runs]
-    paths = [run["path"] for run in runs]
-    width = sum(max(map(len, column)) + 2 for column in zip(*rows, strict=True))
-    columns = terminal_columns()
-    if columns is not None and any(width + len(path) > columns for path in paths):
-        paths = [path.removeprefix(f"{store}/") for path in paths]
-    print_columns([[*row, path] for row, path in zip(rows, paths, strict=True)], "<><<")
+    """Print a row per run. On a narrow terminal, the paths lack the store, and the system comes last and may wrap."""
+    rows = []
+    for run in runs:
+        rows.append([run["verdict"], f"{run['size_mb']:.1f} MB", read_system(Path(run["path"])) or "?", run["path"]])
+    width = sum(max(map(len, column)) + 2 for column in zip(*rows, strict=True)) - 2
+    if width > (terminal_columns() or width):
+        rows = [[verdict, size, path.removeprefix(f"{store}/"), system] for verdict, size, system, path in rows]
+    print_columns(rows, "<><<")

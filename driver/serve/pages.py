@@ -20,7 +20,9 @@ from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.serve.query import Campaign, CurvePoint
 from raftmon.driver.storage.damage import DamageGuard
+from raftmon.driver.storage.repetition import make_fault_namer
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.system_title import read_system
 from raftmon.setup.errors import RaftmonError
 
 _WIDTH = 900
@@ -219,11 +221,15 @@ _FOLDER_TIME = "%Y%m%dT%H%M%S.%fZ"
 
 
 class _Outcome(NamedTuple):
-    """What the store's index does not know of a run. ``worked_s`` is less than planned if the run ended early."""
+    """What the store's index does not know of a run.
+
+    ``worked_s`` is less than planned if the run ended early. ``faults`` are needed for a test, which has no schedule.
+    """
 
     reason: str = ""
     rules: Sequence[str] = ()
     worked_s: float = math.inf
+    faults: Sequence[str] = ()
 
 
 def render_run_list(runs: Sequence[Mapping[str, Any]], where: str, error: str | None) -> str:
@@ -234,11 +240,11 @@ def render_run_list(runs: Sequence[Mapping[str, Any]], where: str, error: str | 
         with contextlib.suppress(ValueError):  # another name
             time = datetime.strptime(time, _FOLDER_TIME).strftime(SHOWN_TIME)
 
+        path = Path(run["path"])
         outcome = _Outcome(_WITHOUT_RESULTS if run["verdict"] == "none" else "")
         with contextlib.suppress(OSError, RaftmonError), DamageGuard(f"the outcome of {run['path']}"):
-            path = Path(run["path"])
             outcome = _read_outcome(path, (path / RESULTS).stat().st_mtime_ns)
-        rows.append((run, run_name(run), time, name_faults(run["fault"] or ""), outcome))
+        rows.append((run, run_name(run), time, read_system(path), name_faults(run["fault"] or ""), outcome))
     return render("serve/web/runs.html", runs=rows, where=where, error=error, total=len(runs))
 
 
@@ -259,4 +265,5 @@ def _read_outcome(path: Path, _modified_ns: int) -> _Outcome:
     rules = (f"rule {name}" if text == name else text for name, text in name_rules(folder).items())
     began_ns, ended_ns = results.get("began_ns"), results.get("ended_ns")
     worked_s = math.ceil((ended_ns - began_ns) / 1e9) if began_ns and ended_ns else math.inf
-    return _Outcome(reason, list(dict.fromkeys(rules)), worked_s)
+    faults = dict.fromkeys(make_fault_namer(folder)(fault["name"]) for fault in results.get("faults", ()))
+    return _Outcome(reason, list(dict.fromkeys(rules)), worked_s, list(faults))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import os
 import re
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,8 +17,9 @@ from raftmon.adapters.registry import has_registers, system, with_server
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.options import spoken_codec
-from raftmon.driver.run.cluster.plan import ClusterPlan
+from raftmon.driver.run.cluster.plan import ClusterPlan, record_declarations
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.system_title import list_settings
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, why_not_steerable
@@ -59,6 +59,8 @@ _PLUGIN_OPTIONS = (
 )
 _OWN_FIELDS = ("server", "server_flags")
 """The adapter's options that config.json has beside ``options``."""
+_RECORDED_FIELDS = ("system", "seed", "rules", "scripts", "rule_options", "codecs", "disks", "start_timeout_s")
+"""The fields of ClusterOptions that config.json has under the same name."""
 _LONGEST_NAME = 100
 
 
@@ -133,39 +135,28 @@ def plan_cluster(options: Mapping[str, Any]) -> ClusterPlan:
     return plan
 
 
-def _describe(plan: ClusterPlan) -> dict[str, Any]:
+def _describe(plan: ClusterPlan, given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the content of config.json, with the fields that the checkers read in the folder of a run."""
     options = plan.options
-    config = {
+    config: dict[str, Any] = {
         "workload": "register",
-        "system": options.system,
+        **{name: getattr(options, name) for name in _RECORDED_FIELDS},
         "nodes": len(plan.topology.nodes),
-        "seed": options.seed,
-        "rules": options.rules,
-        "scripts": options.scripts,
-        "rule_options": options.rule_options,
-        "codecs": options.codecs,
         "options": {name: value for name, value in options.system_options.items() if name not in _OWN_FIELDS},
         "client_hosts": len(plan.topology.clients),
         "spares": len(plan.topology.spares),
-        "disks": options.disks,
         "server_flags": options.system_options.get("server_flags", ()),
-        "start_timeout_s": options.start_timeout_s,
     }
     if server := options.system_options.get("server"):
         config["server"] = str(server)
 
-    declared = hooks(plan.adapter)
+    # The cluster has further settings, which raftmon has added in order to steer it.
+    given_options = {name: value for name, value in config["options"].items() if name in given}
     return {
         "config": config,
         "nodes": {node.name: [node.address, node.presented] for node in plan.topology.nodes},
-        "promises": dict(declared.promises),
-        "survives": list(declared.survives),
-        "needs_majority": declared.needs_majority,
-        "election_timeout_s": traits_of(plan.adapter).election_timeout_s[1],
-        "peers_talk": declared.peers_talk,
-        "monotonic_ns": time.monotonic_ns(),
-        "wall_ns": time.time_ns(),
+        "settings": list(list_settings(given_options, given.get("server_flags") or ())),
+        **record_declarations(plan.adapter),
     }
 
 
@@ -186,7 +177,7 @@ def prepare_cluster(
 
     name = re.sub(r"[^\w.-]+", "-", f"{script}-{test}")[:_LONGEST_NAME].strip("-")
     folder = folder or RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders
-    folder.save_config(_describe(plan))
+    folder.save_config(_describe(plan, options))
     return ObservedCluster.create(plan, folder)
 
 

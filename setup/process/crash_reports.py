@@ -12,7 +12,7 @@ _JAVASCRIPT_POINTER = re.compile(r"\s*\^+")  # below the statement that has thro
 _RUST_PANIC = re.compile(r"thread '.*panicked at ")
 _STACK_FRAME = re.compile(r"\s+(at |from |\.\.\. \d+ )")  # of Java, .NET and Ruby
 _USAGE_PREFIXES = ("Usage:", "Usage of ")
-_FATAL = re.compile(r"\bFATAL\b|\bERROR .*\bfatal\b")
+_FATAL = re.compile(r'\bFATAL\b|\bERROR .*\bfatal\b|^\{"level":"fatal"')
 _AFTER_FATAL = 100  # lines of its stack trace, and of other threads that go on logging
 
 

@@ -393,8 +393,8 @@ def _blame_stale_read(evidence: AnomalyEvidence) -> str | None:
             return (
                 f"the read lacks an entry of the log: {read.node} answered {read.value!r} at "
                 f"{evidence.at(read.return_ns)} without entry {last.named(f'{write.f} {written_value(write)!r}')}, "
-                f"which a quorum had at {evidence.at(last.quorum_ns)}; before a node answers, it must get the commit "
-                f"index and apply its log up to there{_describe_user_rules(evidence)}"
+                f"which a quorum had at {evidence.at(last.quorum_ns)}; for a linearizable read, a node must get the "
+                f"commit index and apply its log up to there{_describe_user_rules(evidence)}"
             )
     return None
 

@@ -9,7 +9,7 @@ from typing import Any
 from raftmon.adapters.declarations import Documented
 from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.anomalies.known_bugs import known_bugs_of, versions_of
-from raftmon.driver.checkers.base import Valid
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.local_reads import LocalReads
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.checkers.runner import check_safely
@@ -20,6 +20,8 @@ from raftmon.driver.storage.stored_results import ExplanationRow, NoteRow
 
 DOCUMENTED = "documented"
 """The topic of the note about such an anomaly."""
+_STALE_READS = {"wire": {"stale-read"}, "set-full": {"stale", "never-read"}}
+"""The anomalies of each checker that a node causes if it answers from its own store."""
 
 
 def _find_promise(system: str) -> Documented | None:
@@ -45,6 +47,18 @@ def allows_reads(system: str, history: History) -> bool:
         return False
     operations = [_read_instead_of_mismatch(operation) for operation in history]
     return check_safely(LocalReads(), history.with_operations(operations)).valid is Valid.YES
+
+
+def is_due_to_local_reads(result: Result, history: History) -> bool:
+    """Whether an invalid result has only stale reads, and the system's options asked for reads without a quorum."""
+    plan = history.meta.config
+    if plan.get("reads") != "local" or has_stale_reads(plan["config"]["system"]):  # these get ``note_documented``
+        return False
+    if result.checker == RegisterChecker().name:
+        # The final reads may be stale too, because nothing makes a node catch up first. Their process marks them.
+        operations = [replace(operation, process=0) if operation.f == "read" else operation for operation in history]
+        return check_safely(LocalReads(), history.with_operations(operations)).valid is Valid.YES
+    return result.checker in _STALE_READS and _STALE_READS[result.checker].issuperset(result.details["anomalies"])
 
 
 def note_documented(system: str, history: History, explanations: Sequence[ExplanationRow]) -> Iterator[NoteRow]:

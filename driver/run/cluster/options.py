@@ -28,6 +28,7 @@ class ClusterOptions:
     - ``disks``: whether the nodes' data are on raftmon's own filesystem
     - ``servers``: node -> its own server (a specification or a path), for mixed clusters
     - ``leader``: the node that is the leader when the cluster is entered; None for any
+    - ``logs_elections``: whether servers log their elections, unless the user's settings say otherwise
     - ``system``, ``system_options``: how to create the adapter in other processes; by default the adapter's own name
     """
 
@@ -47,6 +48,7 @@ class ClusterOptions:
     system_options: Mapping[str, Any] = field(default_factory=dict)
     rule_options: tuple[str, ...] = ()
     setup_rules: tuple[str, ...] = ()
+    logs_elections: bool = False
 
     @property
     def has_user_rules(self) -> bool:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, Self
+import time
+from typing import Any, NamedTuple, Self
 
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import hooks
+from raftmon.adapters.raft_traits import traits_of
 from raftmon.adapters.registry import system
 from raftmon.driver.run.cluster.options import ClusterOptions
 from raftmon.setup.topology import Topology
@@ -37,3 +39,18 @@ class ClusterPlan(NamedTuple):
         uses_real_addresses = transparent or not options.monitored or hooks(adapter).transparent
         topology = Topology.star(nodes, client_hosts, transparent=uses_real_addresses)
         return cls(topology.with_spares(spares), adapter, options)
+
+
+def record_declarations(adapter: Adapter) -> dict[str, Any]:
+    """Return the clocks and the adapter's declarations for config.json. A verdict is made from the folder alone."""
+    declared, traits = hooks(adapter), traits_of(adapter)
+    return {
+        "promises": dict(declared.promises),
+        "survives": list(declared.survives),
+        "needs_majority": declared.needs_majority,
+        "peers_talk": declared.peers_talk,
+        "election_timeout_s": traits.election_timeout_s[1],
+        "reads": traits.reads,
+        "monotonic_ns": time.monotonic_ns(),
+        "wall_ns": time.time_ns(),
+    }

@@ -210,3 +210,17 @@ def test_timers_that_etcd_would_refuse_are_bad_input(election_ms, tmp_path):
     with pytest.raises(InputError, match=f"200 ms and its election timeout {election_ms} ms"):
         make_command(options, tmp_path)
     assert "--election-timeout=1000" in make_command({"heartbeat_ms": 200}, tmp_path).argv
+
+
+@pytest.mark.parametrize("options", [{}, {"log_level": "error"}, *in_each_form("log-level", "error")])
+@pytest.mark.parametrize("is_run", [True, False])
+def test_a_run_logs_elections_unless_the_user_has_chosen_a_level(options, is_run, tmp_path):
+    topology = Topology.star(3)
+    adapter = system("etcd", {**options, "server": sys.executable})
+    if is_run:
+        adapter.log_elections()
+    command = adapter.command(topology.nodes[0], topology, tmp_path)
+
+    default = "info" if is_run else "warn"
+    assert [word for word in command.argv if "log-level" in word] == [f"--log-level={'error' if options else default}"]
+    assert "ETCD_LOG_LEVEL" not in command.env

@@ -61,11 +61,14 @@ def test_where_nothing_is_wrong_there_is_nothing_to_explain(tmp_path, capsys):
 
 def test_an_attempt_at_a_scenario_is_told_with_its_issue(tmp_path, capsys):
     folder = RunFolder.create(tmp_path, "reproduce-x")  # without clients: its witness is the wire
-    folder.save("config.json", {"config": {"workload": "register"}, "scenario": "x"})
+    folder.save("config.json", {"config": {"workload": "register", "system": "x"}, "scenario": "x"})
     attempt = {"outcome": "shown", "title": "x loses votes", "sentence": "two leaders", "sources": ["https://x.org/1"]}
+    folder.save("results.json", {"valid": "unknown", "scenario": attempt | {"forged": ["MsgVote from n1 to n2"]}})
+    main(["explain", str(folder.path)])
+    assert "two leaders\nforged: MsgVote from n1 to n2\n" in capsys.readouterr().out
     folder.save("results.json", {"valid": "unknown", "scenario": attempt})
     assert main(["explain", str(folder.path)]) == 1
-    assert capsys.readouterr().out == "x loses votes\nshown: two leaders\nhttps://x.org/1\n"
+    assert capsys.readouterr().out == "system: x\nx loses votes\nshown: two leaders\nhttps://x.org/1\n"
     report = render_report(folder.path)
     order = ["SHOWN</b>", ">x loses votes</p>", "<p>shown: two leaders</p><p>https://x.org/1</p>"]
     assert [report.index(words) for words in order] == sorted(report.index(words) for words in order)

@@ -32,6 +32,10 @@ def test_the_help_fits_a_screen_and_names_every_command(capsys):
             {"servers": {"n1": "/cache/etcd@3.4.23/etcd"}, "faults": "none", "rules": ("n1->n2 drop",)},
             "etcd 3.5.30 (n1: etcd 3.4.23), 3 nodes, 20 s, 1 rule; no faults",
         ),
+        (
+            {"options": {"serializable": True}, "server_flags": ("--max-wals=7",), "faults": "none"},
+            "etcd 3.5.30 (serializable=true, --max-wals), 3 nodes, 20 s; no faults",
+        ),
         ({"system": "memory", "server": None, "workload": "uniform"}, "memory, 20 s, workload uniform; no faults"),
     ],
 )

@@ -169,7 +169,7 @@ def test_the_diagram_of_a_counterexample_shrinks_and_keeps_its_order(shown):
 
 def test_runs_leave_out_a_long_store_instead_of_wrapping(folder):
     terminal = on_terminal("runs", "--store", folder / "store")
-    assert [row.split()[-1].partition("/")[0] for row in terminal.lines[:2]] == ["etcd-kill", "memory-lies"]
+    assert [row.split()[3].partition("/")[0] for row in terminal.lines[:2]] == ["etcd-kill", "memory-lies"]
 
 
 def test_json_and_csv_stay_whole_lines(folder):

@@ -165,8 +165,12 @@ def test_transparent_nodes_know_each_other_by_their_real_addresses(tmp_path: Pat
 def test_cap_choice_of_etcd_is_seen(options: dict[str, Any], verdict: str, label: str, tmp_path: Path):
     faults = "full-partition@1s..6s"
     settings = config(options=options, faults=faults, duration_s=7.0, rate=RATE, clients=9, op_timeout_s=0.25)
-    _, results = run(settings, tmp_path, Quiet())
+    folder, results = run(settings, tmp_path, Quiet())
     assert results.valid.value == verdict, results.sentences
+    causes = [explanation["blame"] for explanation in results.explanations]
+    assert bool(causes) == bool(options)
+    assert all("(serializable=true) answers reads without a quorum" in cause for cause in causes)
+    assert any("became leader" in log.read_text() for log in folder.path.glob("nodes/*/stdout.log"))
     assert results.checkers["availability"]["details"]["label"] == label
 
 

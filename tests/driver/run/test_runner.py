@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from raftmon.adapters.hooks import SURVIVES
 from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.run import runner
 from raftmon.driver.run.progress import STOPPING, STOPPING_AND_DECODING
@@ -15,6 +16,7 @@ from tests.driver.run.cluster.simulation import CRASH, NODES, read_events
 
 RULES = ("mine: n1->n2 drop",)
 DECLARATIONS = {"peers_talk": False, "promises": {"set": "weak"}, "survives": ["crash"], "needs_majority": False}
+DEFAULTS = {"peers_talk": True, "promises": {}, "survives": list(SURVIVES), "needs_majority": None}
 
 
 def test_a_run_goes_through_its_phases_in_order(simulation, simulated_run):
@@ -71,7 +73,7 @@ def test_the_plan_and_what_the_adapter_declares_are_saved_before_the_start(simul
     def check_folder():
         folder = simulated_run.folder
         saved = folder.read(CONFIG)
-        assert {name: saved[name] for name in DECLARATIONS if name in saved} == declared
+        assert {name: saved[name] for name in DECLARATIONS} == DEFAULTS | declared
         assert saved["format"] == 1
         assert folder.read("plan.json")["config"]["seed"] == "7"
         assert folder.is_live

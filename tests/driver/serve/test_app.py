@@ -107,7 +107,7 @@ def test_a_run_has_its_version_and_a_time_that_people_read(store: Path) -> None:
     run.save(CONFIG, {"config": {"system": "etcd", "server": "etcd@3.5.30"}, "nodes": {}})
     listed = client(store).get("/").text
     time = run.path.name
-    assert "<td>etcd@3.5.30</td>" in listed
+    assert "<td>etcd 3.5.30</td>" in listed
     assert f">{time[:4]}-{time[4:6]}-{time[6:8]} {time[9:11]}:{time[11:13]}:{time[13:15]}</span></td>" in listed
     assert f'<a href="{at(run)}">one</a>' in listed
 

@@ -18,6 +18,7 @@ NODE = "\n    at main.js:5\n\nNode.js v20.20.2"
         ("started\n", 'Exception in thread "main" java.io.EOFException', "\n\tat Log.read(Log.java:5)\n\t... 2 more"),
         ("", "raft.rb:5:in `load': no entry (RuntimeError)", "\n\tfrom raft.rb:9:in `<main>'"),
         ('Traceback (most recent call last):\n  File "kv.py", line 5\n', "KeyError: 7", ""),
+        ("", '{"level":"fatal","msg":"failed to read WAL"}', '\n{"level":"info","msg":"peer became active"}'),
         ("SyntaxError: in a request\n", "cannot read the journal", ""),
     ],
 )

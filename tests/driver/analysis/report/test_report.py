@@ -87,9 +87,9 @@ def test_everything_the_folder_tells_is_on_the_page(tmp_path):
     ("config", "title"),
     [
         ({"server": "/a/etcd@3.5.30/etcd", "faults": "kill-leader@1s..2s"}, "etcd 3.5.30, 2 nodes, kill-leader"),
-        ({"system": "a/mine.toml", "server": "/bin/mine", "faults": "none"}, "mine, 2 nodes"),
+        ({"system": "a/mine.toml", "server": "/bin/mine", "faults": "none"}, "mine at /bin/mine, 2 nodes"),
         ({"system": "nats", "faults": "slow(a=1,b=2)@when(term > 2)..3s,halves,halves"}, "nats, 2 nodes, slow, halves"),
-        ({"server": "etcd@3.5.1", "servers": {"n2": "etcd@3.6.17"}}, "etcd 3.5.1 and etcd 3.6.17, 2 nodes"),
+        ({"server": "etcd@3.5.1", "servers": {"n2": "etcd@3.6.17"}}, "etcd 3.5.1 (n2: etcd 3.6.17), 2 nodes"),
     ],
 )
 def test_the_title_says_what_ran(tmp_path, config, title):
@@ -106,7 +106,7 @@ def test_only_a_failed_check_unfolds_a_section_and_comes_first(tmp_path):
     results["checkers"]["register"] = Result(Valid.NO, "register", "a stale read").as_json()
     (tmp_path / "results.json").write_bytes(orjson.dumps(results))
     _, checks = render_report(tmp_path).split(unfolded)
-    assert checks.index("✗ register failed") < checks.index("a stale read") < checks.index("✓ availability")
+    assert checks.index("✗ register failed") < checks.index("a stale read") < checks.index("– availability")
 
 
 def test_times_that_the_monitor_spoiled_are_marked_as_such(tmp_path):

@@ -2,7 +2,8 @@
 
 import pytest
 
-from raftmon.driver.analysis.results.documented import note_documented, note_known_crashes
+from raftmon.driver.analysis.results.documented import is_due_to_local_reads, note_documented, note_known_crashes
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
 
@@ -44,3 +45,37 @@ def test_a_known_bug_is_documented_if_the_promise_names_it(bug, is_documented):
 def test_a_crash_is_named_by_its_message_and_version(version, message, is_known):
     config = {"system": "antietcd", "server": f"antietcd@{version}"}
     assert any("antietcd-locks" in note["text"] for note in note_known_crashes(config, [message])) == is_known
+
+
+@pytest.mark.parametrize(
+    ("reads", "last", "is_excused"),
+    [
+        ("local", make_operation(30, "read", 1), True),
+        ("linearizable", make_operation(30, "read", 1), False),
+        ("local", make_operation(30, "read", 9), False),
+        ("local", make_operation(30, "cas", [1, 3]), False),
+        ("local", make_operation(30, "read", 1, process=LAST_READS[0]), True),
+        ("local", make_operation(30, "read", 9, process=LAST_READS[0]), False),
+    ],
+)
+def test_options_for_local_reads_excuse_only_stale_reads(reads, last, is_excused):
+    history = History([make_operation(10, "write", 1), make_operation(20, "write", 2), last])
+    history.meta.config = {"reads": reads, "config": {"system": "etcd"}}
+    assert is_due_to_local_reads(Result(Valid.NO, "register", ""), history) == is_excused
+
+
+@pytest.mark.parametrize(
+    ("checker", "anomalies", "is_excused"),
+    [
+        ("wire", ["stale-read"], True),
+        ("wire", ["stale-read", "acked-not-committed"], False),
+        ("set-full", ["stale"], True),
+        ("set-full", ["stale", "lost"], False),
+        ("revision-reads", ["stale"], False),
+    ],
+)
+def test_local_reads_excuse_no_lost_write(checker, anomalies, is_excused):
+    history = History([])
+    history.meta.config = {"reads": "local", "config": {"system": "etcd"}}
+    result = Result(Valid.NO, checker, "", {"anomalies": dict.fromkeys(anomalies, 1)})
+    assert is_due_to_local_reads(result, history) == is_excused

@@ -8,6 +8,7 @@ import re
 import pytest
 from rich.console import Console
 
+from raftmon.adapters.hooks import POWER_CUT
 from raftmon.driver.analysis.results.client_load import describe_unsent
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.analysis.results.summary import box
@@ -133,6 +134,11 @@ def test_an_unknown_verdict_and_an_idle_rule_name_the_troubleshooting_page():
 
 def test_a_fault_is_told_from_when_it_was_in_force():
     assert "3.0s  halves: cut n1<->n2 for 3.0 s" in shown(VALID)
+
+
+def test_the_length_of_a_power_cut_is_not_that_of_its_losses():
+    power_cut = {**CUT, "hard": POWER_CUT, "links": [], "did": "n3 lost nothing: all it had written was synced"}
+    assert "was synced; off for 3.0 s" in shown({**VALID, "faults": [power_cut]}, width=200)
 
 
 def test_a_fault_has_the_terms_of_its_leaders_and_not_those_of_a_candidate_that_was_cut_off():
