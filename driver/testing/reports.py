@@ -54,8 +54,6 @@ class OwnOutcome(NamedTuple):
 
 OUTCOME = pytest.StashKey[OwnOutcome]()
 """How a test's setup, its subtests and its body ended."""
-WAS_CUT_SHORT = pytest.StashKey[bool]()
-"""Set if a test has failed or raised, even as expected, or to be skipped."""
 
 
 @dataclass(slots=True)
@@ -136,8 +134,6 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
     item.user_properties.extend(("raftmon", text) for text in notes)
     report.user_properties = list(item.user_properties)
 
-    if error is not None or report.failed:
-        item.stash[WAS_CUT_SHORT] = True
     is_expected_failure = hasattr(report, "wasxfail")
     outcome = OwnOutcome() if is_expected_failure else OwnOutcome(ending, message, breaks_rule)
     item.stash[OUTCOME] = item.stash.get(OUTCOME, OwnOutcome()).then(outcome)

@@ -67,6 +67,7 @@ def test_that_is_not_reached(cluster):
 """
 LEFT_BEHIND = """
 import pytest
+from raftmon.testing import eventually
 
 pytestmark = pytest.mark.cluster(shared=True)
 folders = []
@@ -82,19 +83,24 @@ def test_that_fails_without_a_fault(cluster, monitor):
         raise KeyError("planted")
 
 def test_that_fails_with_a_dead_node(cluster, monitor):
-    if cluster.folder in folders:
-        cluster.kill("n1")
-        raise KeyError("planted")
-
-@pytest.mark.xfail(strict=True, raises=KeyError)
-def test_that_is_expected_to_fail_with_a_rule(cluster, monitor):
-    assert len(cluster.inner.alive()) == 3
+    cluster.kill("n1")
+    cluster.isolate("n3")
+    cluster.pause("n2")
     monitor.add("n2<->n3 drop")
+    monitor.when("term > 1000")
     raise KeyError("planted")
 
 def test_that_is_innocent(cluster, monitor):
-    assert not monitor.rules()
-    cluster.client("n2").write("x", 1)
+    assert folders == [cluster.folder]
+    assert [rule["name"] for rule in monitor.rules()] == ["kept"]
+    eventually(lambda: len(cluster.answering()) == 3, "all nodes", 60)
+
+def test_that_fails_with_what_cannot_be_undone(cluster, monitor):
+    monitor.heal()
+    raise KeyError("planted")
+
+def test_that_is_innocent_too(cluster):
+    assert folders != [cluster.folder]
 """
 
 
@@ -108,9 +114,9 @@ def run_pytest(folder: Path, text: str, *options: str) -> subprocess.CompletedPr
 
 def test_a_failed_test_leaves_no_fault_on_a_shared_cluster(tmp_path: Path):
     output = run_pytest(tmp_path, LEFT_BEHIND, "--tb=line").stdout
-    assert "2 failed, 2 passed, 1 xfailed" in output
+    assert "3 failed, 3 passed" in output, output
     assert "unknown rule" not in output
-    assert "test_that_is_innocent" not in output
+    assert "FAILED test_theirs.py::test_that_is_innocent" not in output
 
 
 def test_a_project_of_its_own_uses_the_fixtures_and_nothing_is_left(tmp_path: Path):
