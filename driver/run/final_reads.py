@@ -242,6 +242,8 @@ def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = No
     if hashes is None or not nodes:
         return
 
+    # An added member is compared if it responds. A test may leave it halted, and still compare the first nodes.
+    nodes = [node for node in nodes if node in cluster.topology.nodes or _query_revision(hashes, node, timeout_s)]
     applied_indexes = {} if inspect is None else _await_equal_indices(inspect, nodes, timeout_s)
     revisions = {node.name: _query_revision(hashes, node, timeout_s) for node in nodes}
     common_revision = max(revisions.values(), default=0)

@@ -56,7 +56,8 @@ def judged(tmp_path, monkeypatch):
         nodes = [SimpleNamespace(name=name) for name in stores]
         folder = RunFolder(Path(tempfile.mkdtemp(dir=tmp_path)))
         folder.save("config.json", {"config": {"options": options}})
-        ask_stores(SimpleNamespace(adapter=system(stores), list_voters=lambda: nodes, folder=folder), 1.0)
+        hosts = {"topology": SimpleNamespace(nodes=nodes), "list_voters": lambda: nodes}
+        ask_stores(SimpleNamespace(adapter=system(stores), folder=folder, **hosts), 1.0)
         return stores_result(folder, list(stores))[0]
 
     return judge
