@@ -10,6 +10,22 @@ from raftmon.setup.binaries import servers
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.cache import cache_home
 
+_PACKAGED = [
+    "etcd@3.5.30",
+    "etcd@3.5.16",
+    "etcd@3.4.23",
+    "etcd@3.5.1",
+    "nats@2.15.1",
+    "nats@2.9.10",
+    "nats@2.10.27",
+    "ovsdb@3.1.0",
+    "dqlite@1.11.5",
+    "consul@1.8.7",
+    "rabbitmq@3.10.8",
+    "redis@7.0.15",
+    "galera@10.11",
+]
+
 
 def get_record_path() -> Path:
     """Return the JSON file with the reason for each server that could not be installed."""
@@ -21,8 +37,7 @@ def list_tested() -> list[str]:
     systems = ["hashicorp-raft", "kafka", "zookeeper"]
     if shutil.which("npm"):
         systems.append("antietcd")
-    packaged = [recipe.spec for recipe in servers.RECIPES if recipe.developed]
-    return packaged + [f"{system}@{servers.own_versions(system)[0]}" for system in systems]
+    return _PACKAGED + [f"{system}@{servers.own_versions(system)[0]}" for system in systems]
 
 
 def main() -> int:
