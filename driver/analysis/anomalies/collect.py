@@ -119,7 +119,6 @@ def collect(
     return AnomalyEvidence(
         checker=result.checker,
         sentence=result.sentence,
-        key=key,
         operations=operations,
         rule=rule,
         broken=violation.get("sentence", ""),

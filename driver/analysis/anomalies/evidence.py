@@ -209,12 +209,11 @@ class AnomalyEvidence:
 
     ``revocation`` ended the anomaly's lease too early. ``aborted`` is an earlier transaction with writes that failed at
     a read. ``compacted_ns`` and ``defragmented_ns`` are when the run's first compaction and defragmentation began,
-    and ``snapshot_ns`` is when its first snapshot was sent. ``shard`` is the Raft group of ``key``, if there are many.
+    and ``snapshot_ns`` is when its first snapshot was sent. ``shard`` is the Raft group of the key, if there are many.
     """
 
     checker: str
     sentence: str
-    key: object = None
     operations: tuple[OperationEvidence, ...] = ()
     rule: str | None = None
     broken: str = ""

@@ -32,7 +32,7 @@ def entry(index, term=1, leader="n1", proposed_s=1.1, quorum_s=1.5):
 
 
 def evidence(*operations, **more):
-    return AnomalyEvidence("register", "invalid: something", "k", tuple(operations), **more)
+    return AnomalyEvidence("register", "invalid: something", tuple(operations), **more)
 
 
 def restart(**more):
