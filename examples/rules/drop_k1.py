@@ -3,7 +3,7 @@
 from raftmon.rules import Action, MessageView, drop
 
 match = "*->n2 MsgApp"
-seen: set[int | None] = set()
+seen: set[int] = set()
 
 
 def message(view: MessageView) -> Action | None:

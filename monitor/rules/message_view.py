@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, fields
 from operator import attrgetter
-from typing import Any
+from typing import Any, TypeAlias
 
 from raftmon.monitor.raft.message import LoggedOperation, MessageHead, kinds_named, text_of
 from raftmon.setup.topology import Link
 
 _SHOWN_OPERATIONS = 3
+
+MaybeNone: TypeAlias = Any
+"""As in typeshed: a value is None so rarely that type checkers should allow a test for that, but not demand one."""
 
 
 class _KindName(str):
@@ -73,7 +76,7 @@ class MessageView:
 
     An assignment such as ``view.commit = 0`` rewrites the message.
 
-    - ``term``, ``index``, ``log_term``: None in etcd's empty appends, until a newly added rule has seen an entry
+    - ``term``, ``index``, ``log_term``: None in etcd's empty appends, until a rule added mid-run has seen an entry
     - ``kind``: raftpb's name, such as ``MsgApp``
     - ``entries``: the number of entries. ``logged`` has their operations, and ``operations`` the operations' names
     - ``keys``, ``values``: the keys and values of the operations that have a key, in the same order
@@ -84,9 +87,9 @@ class MessageView:
 
     link: Link
     kind: str
-    term: int | None
-    index: int | None
-    log_term: int | None
+    term: int | MaybeNone
+    index: int | MaybeNone
+    log_term: int | MaybeNone
     commit: int
     entries: int
     keys: tuple[TextBytes, ...]

@@ -25,7 +25,9 @@ def test_mistakes(cluster: TestCluster) -> None:
 def message(view: MessageView) -> bool:
     if view.entries > 1 or view.commit + 1 >= view.size or view.reject_hint < view.snapshot_index:
         return view.term is not None and view.term > 2
-    return view.term > 2  # an empty append may have no term
+    if view.term > 2 and view.index + view.entries > view.commit and view.log_term < view.term:
+        print(view.term > "2")
+    return view.last_index > 2  # an append may have no entry
 """
 
 
@@ -47,5 +49,6 @@ def test_mypy_accepts_the_guides_and_finds_a_user_s_mistakes(tmp_path):
     output = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout
 
     errors = re.findall(rf"{tmp_path.name}/(\w+\.py:\d+): error: .*\[([\w-]+)\]$", output, re.MULTILINE)
-    expected = [("mistakes.py:7", "attr-defined"), ("mistakes.py:8", "arg-type"), ("mistakes.py:13", "operator")]
+    expected = [("mistakes.py:7", "attr-defined"), ("mistakes.py:8", "arg-type")]
+    expected += [("mistakes.py:14", "operator"), ("mistakes.py:15", "operator")]
     assert errors == expected, output
