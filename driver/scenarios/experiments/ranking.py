@@ -37,7 +37,7 @@ def rank_failovers(by_system: Mapping[str, Sequence[float | None]], experiments:
         question = "the other pairs apart" if clauses else "which fails over faster"
         clauses.append(f"these runs cannot tell {question}, and more are needed: use --repeat {repeat} at least")
     if unmeasured := [system for system in by_system if system not in measured]:
-        clauses.append(f"no readable Raft messages show a failover of {enumerated(unmeasured)}")
+        clauses.append(f"no failover was measured on {enumerated(unmeasured)}")
     return f"Result: {'; '.join(clauses)}."
 
 

@@ -47,10 +47,10 @@ def names_a_winner(by_system, experiments=1):
             {"a": FAST, "b": SLOW, "c": SLOW},
             f"a fails over faster than b and c; these runs cannot tell the other pairs apart, {OPEN} 12 at least",
         ),
-        ({"a": FAST, "b": [None] * 6}, "no readable Raft messages show a failover of b"),
+        ({"a": FAST, "b": [None] * 6}, "no failover was measured on b"),
         (
             {"a": FAST, "b": SLOW, "c": [None] * 6},
-            "a fails over faster than b; no readable Raft messages show a failover of c",
+            "a fails over faster than b; no failover was measured on c",
         ),
     ],
 )
