@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
+from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
+from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import RunPlan
-from raftmon.driver.storage.system_title import describe_system
+from raftmon.driver.storage.system_title import format_system_title
+from raftmon.setup.binaries.servers import resolve
+from raftmon.setup.errors import RaftmonError
 
 _MOST_FAULTS = 4
 
@@ -15,7 +20,7 @@ _MOST_FAULTS = 4
 def describe_plan(plan: RunPlan, *, is_interactive: bool = False) -> str:
     """Return a line such as ``etcd 3.5.30, 3 nodes, 20 s; faults: kill-leader``. A prompt has no such plan."""
     config = plan.config
-    parts = [describe_system(plan.to_json())]
+    parts = [format_system_title(plan.to_json(), _find_release(config))]
     if plan.topology.nodes:
         parts.append(counted(len(plan.topology.nodes), "node"))
     if is_interactive:
@@ -34,3 +39,13 @@ def describe_plan(plan: RunPlan, *, is_interactive: bool = False) -> str:
     if len(names) > _MOST_FAULTS:
         faults += f" and {len(names) - _MOST_FAULTS} more"
     return f"{', '.join(parts)}; {faults}"
+
+
+def _find_release(config: RunConfig) -> str:
+    """Return the version of a built-in system's server, or nothing. The user's own program is not asked for it."""
+    kind = SYSTEMS.get(config.system)
+    release = "unknown"
+    if kind is not None and kind.server is not None:
+        with contextlib.suppress(RaftmonError, PackageNotFoundError):
+            release = resolve(config.server).version if config.server else version(kind.server)
+    return "" if release == "unknown" else release

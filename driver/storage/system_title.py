@@ -31,10 +31,11 @@ def list_settings(options: Mapping[str, Any], flags: Iterable[str]) -> Iterator[
             yield flag[0] if (flag := _FLAG_NAME.match(word)) else "…"
 
 
-def describe_system(plan: Mapping[str, Any]) -> str:
+def format_system_title(plan: Mapping[str, Any], release: str = "") -> str:
     """Return a text such as ``etcd 3.5.30 (n1: etcd 3.4.23; serializable=true, --quota-backend-bytes)``.
 
     ``plan`` is the content of config.json. A server is never asked for its version, because the run may be untrusted.
+    ``release`` is the version of the common server, for a caller that knows it although its path does not say it.
     """
     config = plan.get("config") or {}
     system = re.sub(r"\.(py|toml)$", "", Path(config.get("system") or "").name)
@@ -45,7 +46,8 @@ def describe_system(plan: Mapping[str, Any]) -> str:
         spec = spec_of((config.get("servers") or {}).get(node, common_server))
         program, _, version = spec.partition("@")
         if not version or "/" in spec:
-            nodes_by_server[f"{system} at {spec}" if re.fullmatch(r"\S*/\S*", spec) else system].append(node)
+            name = f"{system} {release}" if release and spec == common_server else system
+            nodes_by_server[f"{name} at {spec}" if re.fullmatch(r"\S*/\S*", spec) else name].append(node)
         else:
             nodes_by_server[f"{system if system.startswith(program) else program} {version}"].append(node)
     usual, *others = sorted(nodes_by_server, key=lambda server: -len(nodes_by_server[server]))
@@ -56,7 +58,7 @@ def describe_system(plan: Mapping[str, Any]) -> str:
 
 
 def read_system(run_folder: Path) -> str:
-    """Return ``describe_system`` for a stored run. Empty if its config.json is missing or damaged."""
+    """Return ``format_system_title`` for a stored run. Empty if its config.json is missing or damaged."""
     with DamageGuard("the run's system"):
-        return describe_system(json_object(run_folder / CONFIG))
+        return format_system_title(json_object(run_folder / CONFIG))
     return ""

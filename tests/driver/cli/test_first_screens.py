@@ -64,3 +64,11 @@ def test_only_a_near_miss_gets_a_hint_by_spelling(words, meant, capsys):
     error = capsys.readouterr().err
     assert re.search("unknown|unrecognized", error)
     assert re.findall(r"did you mean (.*?)\?", error) == ([meant] if meant else [])
+
+
+@pytest.mark.parametrize(("printed", "name"), [("etcd Version: 3.6.1", "etcd 3.6.1"), ("no idea", "etcd")])
+def test_the_heading_has_the_version_of_the_user_s_own_binary(tmp_path, printed, name):
+    binary = tmp_path / "etcd"
+    binary.write_text(f"#!/bin/sh\necho {printed}\n")
+    binary.chmod(0o755)
+    assert describe_plan(make_plan(RunConfig(server=str(binary)))).startswith(f"{name} at {binary}, 3 nodes")

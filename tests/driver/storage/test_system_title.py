@@ -7,7 +7,7 @@ from raftmon.driver.cli import main
 from raftmon.driver.serve.pages import render_run_list
 from raftmon.driver.storage.index import select_runs
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
-from raftmon.driver.storage.system_title import describe_system, read_system
+from raftmon.driver.storage.system_title import format_system_title, read_system
 from raftmon.driver.testing.start import prepare_cluster
 from tests.support.terminal import on_terminal
 from tests.tools.soak_verdicts.recorded import unpack
@@ -29,7 +29,7 @@ NODES = dict.fromkeys(["n1", "n2", "n3"])
     ],
 )
 def test_the_title_has_the_servers_and_the_given_options(config, title):
-    assert describe_system({"config": ETCD | config, "nodes": NODES}) == title
+    assert format_system_title({"config": ETCD | config, "nodes": NODES}) == title
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_the_title_has_the_servers_and_the_given_options(config, title):
     ],
 )
 def test_an_option_that_may_be_secret_has_no_value(name, value):
-    assert describe_system({"config": ETCD | {"options": {name: value}}}) == f"etcd 3.5.30 ({name}=…)"
+    assert format_system_title({"config": ETCD | {"options": {name: value}}}) == f"etcd 3.5.30 ({name}=…)"
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_an_option_that_may_be_secret_has_no_value(name, value):
     ],
 )
 def test_flags_have_only_their_names(flags, names):
-    assert describe_system({"config": ETCD | {"server_flags": flags}}) == f"etcd 3.5.30 ({names})"
+    assert format_system_title({"config": ETCD | {"server_flags": flags}}) == f"etcd 3.5.30 ({names})"
 
 
 def test_a_damaged_configuration_has_no_title(tmp_path):
