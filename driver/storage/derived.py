@@ -12,7 +12,7 @@ import hashlib
 import os
 import sys
 import sysconfig
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -51,12 +51,6 @@ class DerivedResults:
     def get(self, name: str) -> Any:
         """Return a result, or None if it is missing or outdated."""
         return self._results.get(name)
-
-    def recall(self, name: str, compute: Callable[[], Any]) -> Any:
-        """Return a result. If it is missing or outdated, compute and store it."""
-        if name not in self._results:
-            self.update({name: compute()})
-        return self._results[name]
 
     def update(self, results: Mapping[str, Any]) -> None:
         """Add results, and store them unless the run is read-only or the disk is full."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any
 
 from raftmon.driver.analysis.account.reading import read_account, read_packets
 from raftmon.driver.analysis.account.record import MOMENT_NS, TRIPS_PER_CALL, Account, RaftAccount, TcpStall
@@ -19,7 +18,6 @@ from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.outages import OUTAGE_MS, read_requests
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.damage import DamageGuard
-from raftmon.driver.storage.derived import DerivedResults
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import OutageRow, StoredResults
 from raftmon.monitor.raft.database.reading import open_if_readable
@@ -49,11 +47,8 @@ def recall_incidents(folder: RunFolder | None, results: StoredResults) -> list[I
     if folder is None or not folder.history.exists():
         return list(map(_read_outage, results.get("outages", ())))
 
-    def list_rows() -> list[dict[str, Any]]:
-        return [each.to_json() for each in read_incidents(folder, results)]
-
     with contextlib.suppress(InputError), DamageGuard("the incidents"):  # the verdict reports a damaged history
-        return list(map(Incident.from_json, DerivedResults(folder.path).recall("incidents", list_rows)))
+        return list(read_incidents(folder, results))
     return []
 
 

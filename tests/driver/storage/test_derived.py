@@ -21,7 +21,10 @@ def run(tmp_path, monkeypatch):
 
 
 def recall(run):
-    return DerivedResults(run).recall("answer", lambda: "computed")
+    derived = DerivedResults(run)
+    if derived.get("answer") is None:
+        derived.update({"answer": "computed"})
+    return derived.get("answer")
 
 
 def test_reading_a_run_does_not_outdate_its_results(run):
