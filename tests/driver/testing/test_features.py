@@ -192,4 +192,4 @@ def test_an_old_release_shows_its_known_bugs_and_no_failure(tmp_path):
     assert "1 passed, 5 known bug in" in answer
     tests = [json.loads(path.read_text()).get("test", {}) for path in tmp_path.glob("store/*/2*/results.json")]
     assert {bug["name"] for test in tests for bug in test.get("known_bugs", ())} >= fixes.keys()
-    assert re.search(r"raftmon reproduce .*etcd-18667 .*--affected etcd@3.4.23", done.stdout)
+    assert "etcd-18667" not in done.stdout  # a selection of tests does not list the bugs that it did not show
