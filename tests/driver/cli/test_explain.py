@@ -68,7 +68,7 @@ def test_an_attempt_at_a_scenario_is_told_with_its_issue(tmp_path, capsys):
     assert "two leaders\nforged: MsgVote from n1 to n2\n" in capsys.readouterr().out
     folder.save("results.json", {"valid": "unknown", "scenario": attempt})
     assert main(["explain", str(folder.path)]) == 1
-    assert capsys.readouterr().out == "system: x\nx loses votes\nshown: two leaders\nhttps://x.org/1\n"
+    assert capsys.readouterr().out == "x loses votes\nshown: two leaders\nhttps://x.org/1\nsystem: x\n"
     report = render_report(folder.path)
     order = ["SHOWN</b>", ">x loses votes</p>", "<p>shown: two leaders</p><p>https://x.org/1</p>"]
     assert [report.index(words) for words in order] == sorted(report.index(words) for words in order)

@@ -215,7 +215,7 @@ def test_after_a_scenario_commands_take_the_run_that_shows_the_bug(tmp_path, mon
     assert f"raftmon explain {shown}" in capfd.readouterr().out
     assert find_run(None, tmp_path).path == shown
     assert main(["explain", "--store", str(tmp_path)]) == 1
-    assert capfd.readouterr().out == "system: nats 2.9.10\nwriters win\nshown: said\n"
+    assert capfd.readouterr().out == "writers win\nshown: said\nsystem: nats 2.9.10\n"
     assert main(["explain", str(runs[CONTROL].path)]) == 0
     _system, *printed = capfd.readouterr().out.splitlines()
     assert printed[0] == "this is the control of nats-cas, on nats@2.10.27, which should not have the bug"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
 from tests.tools.soak_verdicts.checks.base import Mistake
@@ -31,7 +30,6 @@ def check_headline(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
 
     texts = outputs.list_texts()
     texts["the report's findings"] = outputs.report.partition("\nFindings\n")[2]
-    texts["explain"] = re.sub(r"\Asystem: .*\n", "", texts["explain"])
     texts["explain --findings"] = headline
     for name, text in texts.items():
         if text.lstrip().lower().startswith(_ALL_CLEAR):
