@@ -217,7 +217,7 @@ def test_after_a_scenario_commands_take_the_run_that_shows_the_bug(tmp_path, mon
     assert main(["explain", "--store", str(tmp_path)]) == 1
     assert capfd.readouterr().out == "writers win\nshown: said\nsystem: nats 2.9.10\n"
     assert main(["explain", str(runs[CONTROL].path)]) == 0
-    _system, *printed = capfd.readouterr().out.splitlines()
+    printed = capfd.readouterr().out.splitlines()
     assert printed[0] == "this is the control of nats-cas, on nats@2.10.27, which should not have the bug"
     assert printed[1] == f"the run that shows the bug: raftmon explain {shown}"
 
