@@ -129,10 +129,14 @@ class Incident(Outage):
     def __str__(self) -> str:
         return self.format_among(())
 
-    def format_among(self, incidents: Sequence[Incident]) -> str:
-        """Return the first line and the phases in short. Phases shared with the cluster's ``incidents`` are merged."""
+    def list_lines(self, incidents: Sequence[Incident]) -> list[Phase]:
+        """Return the phases in short, or none for a lone one. Those shared with the cluster's ``incidents`` are one."""
         of_cluster = [phase for other in incidents if self.node and not other.node for phase in other._parts]
-        lines = _shorten(self._parts, of_cluster) if len(self._parts) > 1 else []
+        return _shorten(self._parts, of_cluster) if len(self._parts) > 1 else []
+
+    def format_among(self, incidents: Sequence[Incident]) -> str:
+        """Return the first line, and the text of ``list_lines``."""
+        lines = self.list_lines(incidents)
         if len(lines) > _MOST_PHASES:  # as under an intermittent fault
             totals = []
             for text, times in Counter(line.text for line in lines).items():
@@ -181,13 +185,17 @@ def _shorten(phases: Sequence[Phase], of_cluster: Sequence[Phase]) -> list[Phase
         earlier = [line for line in lines if line.kind not in (PhaseKind.RECONNECTION, PhaseKind.CATCH_UP)]
         is_pause = phase.kind is PhaseKind.CLIENTS_IDLE and phase.ms < 1000 * _BRIEF_S
         if lines and (is_pause or text == lines[-1].text):
-            lines[-1] = replace(lines[-1], end_s=lines[-1].end_s + phase.ms / 1000)
+            lines[-1] = _extend(lines[-1], phase)
         elif earlier and earlier[-1].kind is phase.kind is PhaseKind.RESTART:
-            end_s = earlier[-1].end_s + phase.ms / 1000
-            lines[lines.index(earlier[-1])] = replace(earlier[-1], end_s=end_s, text="the restart")
+            lines[lines.index(earlier[-1])] = replace(_extend(earlier[-1], phase), text="the restart")
         else:
             lines.append(replace(phase, text=text))
     return lines
+
+
+def _extend(line: Phase, phase: Phase) -> Phase:
+    evidence = tuple(dict.fromkeys((*line.evidence, *phase.evidence)))
+    return replace(line, end_s=line.end_s + phase.ms / 1000, evidence=evidence)
 
 
 def _format_phase(phase: Phase) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 from markupsafe import Markup, escape
 
-from raftmon.driver.analysis.incidents.record import SHOWN_INCIDENTS, Evidence
+from raftmon.driver.analysis.incidents.record import SHOWN_INCIDENTS, Incident
 from raftmon.driver.escaping import TURNS_DIRECTION, neutral
 from raftmon.driver.quantities import counted, format_duration
 from raftmon.driver.storage.index import LIKE
@@ -46,7 +46,7 @@ def _templates() -> Environment:
         "counted": counted,
         "drawn": drawn_text,
         "duration": format_duration,
-        "evidence": lambda row: str(Evidence(**row)),
+        "incident": Incident.from_json,
         "json": embedded_json,
         "figure": format_figure,
     }
