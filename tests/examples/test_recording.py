@@ -38,3 +38,13 @@ def test_a_store_that_cannot_be_written_is_bad_input(tmp_path, monkeypatch, caps
     (tmp_path / "store").touch()
     assert show_recording(monkeypatch) == 64
     assert "use a writable folder" in capsys.readouterr().err
+
+
+def test_the_killed_leader_is_silent_and_its_successor_logs_the_election(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    assert show_recording(monkeypatch) == 0
+    capsys.readouterr()
+    assert main(["messages", "--where", "source = n1"]) == 0
+    assert "ms later" not in capsys.readouterr().out
+    assert main(["timeline", "--logs"]) == 0
+    assert "became leader" in capsys.readouterr().out
