@@ -43,7 +43,14 @@ def test_every_line_of_etcd_stands_at_its_own_time(run, ask):
     for seconds, line in rows:
         written_s = datetime.fromisoformat(json.loads(line)["ts"]).timestamp()
         assert float(seconds) == pytest.approx(written_s - zero_s, abs=0.002)
-    assert "log_level=info" in printed.err
+
+
+def test_logs_with_only_warnings_get_a_hint(run, ask):
+    assert "log_level=info" not in ask("timeline", "--logs").err
+    for log in run.glob("nodes/*/*.log"):
+        lines = log.read_text().replace("--log-level=info", "--log-level=warn").splitlines(keepends=True)
+        log.write_text("".join(line for line in lines if '{"level":"info"' not in line))
+    assert "log_level=info" in ask("timeline", "--logs").err
 
 
 def test_repetitions_and_traces_are_shortened_and_members_are_named(run, ask):
@@ -54,7 +61,7 @@ def test_repetitions_and_traces_are_shortened_and_members_are_named(run, ask):
     (run / "nodes/n2/plain.log").write_text("no time")
     printed = ask("timeline", "--logs")
     folded = "slow 1.5ms [3 such lines in 200 ms]"
-    assert re.findall("own: (.*)", printed.out) == [folded, "term 100", "term 101", "term 102", "boom"]
+    assert re.findall(r"\bown: (.*)", printed.out) == [folded, "term 100", "term 101", "term 102", "boom"]
     assert "b [and 1 more line]" in printed.out
     assert re.search(r"remote-peer-id=n\d", printed.out)
     assert "plain.log of n2: the times cannot be read" in printed.err
