@@ -11,6 +11,7 @@ from pathlib import Path
 from raftmon.driver.analysis.captures.verdict import check_captures
 from raftmon.driver.checkers.base import combine
 from raftmon.driver.checkers.runner import check_safely
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
 from tests.driver.analysis.captures.made_captures import write_capture
 from tests.support.command_line import raftmon
@@ -29,11 +30,19 @@ def find_wrong_verdicts(system: str, seed: int, scale: int, folder: Path) -> Ite
     program = shlex.join(map(str, ["env", f"PYTHONPATH={_ROOT}", *client]))
     options = ["--system", system, "--nodes", 1, "--fault", "none", "--duration", _LIMIT_S, "--store", folder]
     run = raftmon("run", "--client", program, *options, timeout=2 * _LIMIT_S)
-    if run.returncode:
+    if run.returncode and not is_unknown_for_unnamed_keys(folder / "latest"):
         yield f"the run ended with {run.returncode}: {run.stdout}{run.stderr}"
     capture = folder / "latest" / "clients.pcapng"
     if capture.exists():
         yield from check_variants(capture, seed, folder)
+
+
+def is_unknown_for_unnamed_keys(run: Path) -> bool:
+    """Whether a run is unknown only because a request such as SWAPDB changed keys that it does not name."""
+    results = RunFolder(run).results()
+    undecided = [row["sentence"] for row in results.get("checkers", {}).values() if row["valid"] != "valid"]
+    is_due_to_request = bool(undecided) and all("a request that does not name the key" in text for text in undecided)
+    return results.get("valid") == "unknown" and is_due_to_request
 
 
 def check_variants(capture: Path, seed: int, folder: Path) -> Iterator[str]:
