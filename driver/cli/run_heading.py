@@ -11,7 +11,7 @@ from raftmon.driver.quantities import counted
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import RunPlan
 from raftmon.driver.storage.system_title import format_system_title
-from raftmon.setup.binaries.servers import resolve
+from raftmon.setup.binaries.servers import resolve, spec_of
 from raftmon.setup.errors import RaftmonError
 
 _MOST_FAULTS = 4
@@ -43,6 +43,8 @@ def describe_plan(plan: RunPlan, *, is_interactive: bool = False) -> str:
 
 def _find_release(config: RunConfig) -> str:
     """Return the version of a built-in system's server, or nothing. The user's own program is not asked for it."""
+    if config.server and spec_of(config.server) != config.server:
+        return ""  # the title takes it from the path in the cache, so the server need not be started
     kind = SYSTEMS.get(config.system)
     release = "unknown"
     if kind is not None and kind.server is not None:
