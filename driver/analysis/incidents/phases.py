@@ -192,8 +192,9 @@ class Investigation:
         """Yield a phase for each part. The two parts of one failover are one phase, whose length programs measure."""
 
         def identify(part: Obstacle) -> tuple[PhaseKind, int]:
-            earlier_leaders = sum(tenure.start_ns <= part.start_ns for tenure in self._account.raft.tenures)
-            return part.kind, earlier_leaders if part.kind is PhaseKind.FAILOVER else part.start_ns
+            if part.kind is not PhaseKind.FAILOVER:
+                return part.kind, part.start_ns
+            return part.kind, sum(tenure.start_ns <= part.start_ns for tenure in self._account.raft.tenures)
 
         for _, group in itertools.groupby(parts, identify):
             halves = list(group)
