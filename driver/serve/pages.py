@@ -265,5 +265,6 @@ def _read_outcome(path: Path, _modified_ns: int) -> _Outcome:
     rules = (f"rule {name}" if text == name else text for name, text in name_rules(folder).items())
     began_ns, ended_ns = results.get("began_ns"), results.get("ended_ns")
     worked_s = math.ceil((ended_ns - began_ns) / 1e9) if began_ns and ended_ns else math.inf
-    faults = dict.fromkeys(make_fault_namer(folder)(fault["name"]) for fault in results.get("faults", ()))
+    name_fault = make_fault_namer(folder)
+    faults = dict.fromkeys(name_fault(fault["name"]) for fault in results.get("faults", ()))
     return _Outcome(reason, list(dict.fromkeys(rules)), worked_s, list(faults))
