@@ -156,10 +156,9 @@ def judge_pair(pair: Pair, incidents: Mapping[str, Sequence[Row]]) -> Iterator[M
         alone_ms = max(_measure_downtime_ms(first), _measure_downtime_ms(second))
         least_ms = max(2 * alone_ms, alone_ms + 3000 * pair.plans["both"].election_s)
         for row in (row for row in both if row["ms"] > least_ms):
-            told = " ".join(
-                [*row["causes"], row["text"], *(phase["text"] for phase in row["phases"])]
-            )  # or said to be in force
-            if pair.first not in told or pair.second not in told:
+            # A phase's text may say that a fault was in force, without making it a cause.
+            wording = " ".join([*row["causes"], row["text"], *(phase["text"] for phase in row["phases"])])
+            if pair.first not in wording or pair.second not in wording:
                 yield Mistake("one of two causes is left out", f"alone {alone_ms:.0f} ms: {row['text']}")
 
 
