@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -82,9 +83,9 @@ def run_pytest(*words, **variables):
     return subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, check=False)
 
 
-def collect(*words):
+def collect(*words, **variables):
     """Return the selected tests, and the number of all tests."""
-    done = run_pytest("--collect-only", "-q", *words)
+    done = run_pytest("--collect-only", "-q", *words, **variables)
     assert done.returncode == 0, done.stdout + done.stderr
     selected = [line for line in done.stdout.splitlines() if line.startswith("tests/") and "::" in line]
     return selected, int(re.search(r"(\d+) tests collected", done.stdout)[1])
@@ -109,6 +110,17 @@ def test_the_selections_are_the_whole_collection():
     assert [prefix for prefix in LONG if not any(test.startswith(prefix) for test in long)] == []
     listed = [*WITHOUT_SERVERS, *(prefix for prefixes in ON_ETCD.values() for prefix in prefixes)]
     assert [prefix for prefix in listed if not any(test.startswith(prefix) for test in basic)] == []
+
+
+@pytest.mark.extended
+@pytest.mark.slow
+def test_each_collection_has_the_same_tests_in_the_same_order():
+    """pytest-xdist needs that. Its workers start together, so they seldom show an id that depends on the clock."""
+    first, _ = collect(PYTHONHASHSEED="1")
+    time.sleep(1)  # as in a gzip header, a time may count whole seconds
+    second, _ = collect(PYTHONHASHSEED="2")
+
+    assert first == second
 
 
 @pytest.mark.parametrize(

@@ -123,7 +123,11 @@ def test_the_other_outputs_are_of_their_own_kind(run, tmp_path):
         OUTPUTS[output].type.refuse_foreign(tmp_path / "out")
 
 
-@pytest.mark.parametrize("content", [b'{"name": "mine"}', gzip.compress(b"mine"), b"\x1f\x8b damaged", b"\0"])
+@pytest.mark.parametrize(
+    "content",
+    [b'{"name": "mine"}', gzip.compress(b"mine"), b"\x1f\x8b damaged", b"\0"],
+    ids=["json", "gzip", "damaged gzip", "binary"],
+)
 def test_a_file_is_not_taken_for_a_history_by_its_name(run, content):
     Path("mine.jsonl.gz").write_bytes(content)
     assert main(["convert", str(run.history), "mine.jsonl.gz"]) == 64
