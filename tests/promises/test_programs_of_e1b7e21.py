@@ -19,6 +19,7 @@ from tests.monitor.raft.test_group_finder import Group, Network
 from tests.mutants.variants import FORWARDS_ERRORS, build_variant
 
 PROGRAMS = Path(__file__).with_name("programs") / "e1b7e21"
+EXAMPLE_SYSTEMS = Path(__file__).parents[2] / "examples" / "systems"
 RAFTMON = Path(sys.executable).with_name("raftmon")
 
 
@@ -89,6 +90,14 @@ def test_the_run_of_a_program_has_the_workload_that_was_given(old_python, tmp_pa
     results = json.loads(old_python(RAFTMON, "run", "--client", f"{sys.executable} {PROGRAMS / 'writer.py'}", *options))
     assert results["config"]["workload"] == "uniform"
     assert (tmp_path / "etcd-uniform").is_dir()
+
+
+@pytest.mark.sandbox
+@pytest.mark.extended
+def test_an_adapter_has_an_attribute_with_the_name_of_a_later_hook(old_python, tmp_path):
+    options = ["--fault", "none", "--duration", "1", "--rate", "20", "--json", "--store", tmp_path]
+    output = old_python(RAFTMON, "run", "--system", PROGRAMS / "chatty_system.py", *options, cwd=EXAMPLE_SYSTEMS)
+    assert json.loads(output)["valid"] == "valid"
 
 
 @pytest.mark.servers
