@@ -195,23 +195,20 @@ def _blame_forgotten_term(evidence: AnomalyEvidence) -> str | None:
 
 
 def _blame_forgotten_vote(evidence: AnomalyEvidence) -> str | None:
-    """Return a cause if a node restarted between two votes, or two leaders' messages, that contradict each other."""
-    if evidence.rule not in ("one_vote", "vote_own", "vote_log", "election_safety"):
+    """Return a cause if a node restarted between its two votes of one term.
+
+    Two leaders alone do not show that anybody voted twice. A second vote would be the run's first violation.
+    """
+    if evidence.rule not in ("one_vote", "vote_own") or not evidence.messages:
         return None
     times = [message.time_ns for message in evidence.messages]
-    between = [restart for restart in evidence.restarts if times and min(times) < restart.down_ns < max(times)]
-    between = [restart for restart in between if restart.up_ns < evidence.complete_ns]
-    if evidence.rule != "election_safety":  # the node that voted is the one that forgot
-        between = [restart for restart in between if restart.node == evidence.offender]
+    between = [restart for restart in _relevant_restarts(evidence) if min(times) < restart.down_ns < max(times)]
     if not between:
         return None
 
-    if len(between) > 1:
-        how = "they ended"
-    else:
-        how = "its power was cut" if between[0].lost else "it ended"
+    how = "its power was cut" if between[0].lost else "it ended"
     return (
-        f"the disk forgot the vote of {_join_node_names(between)}: {how} at {evidence.at(between[0].down_ns)}, between "
+        f"the disk forgot the vote of {evidence.offender}: {how} at {evidence.at(between[0].down_ns)}, between "
         f"these messages, and the earlier vote was not persisted ({evidence.broken})"
     )
 

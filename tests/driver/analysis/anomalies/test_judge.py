@@ -164,9 +164,21 @@ def test_a_second_vote_with_a_restart_of_that_node_in_between():
     assert explain(replace(broken, restarts=(other,))).blame.startswith("a server broke a rule of Raft")
     late = replace(restart(), down_ns=6 * S)
     assert explain(replace(broken, restarts=(late,))).blame.startswith("a server broke a rule of Raft")
-    leaders = replace(broken, rule="election_safety", broken="n1 and n3 both act as leader of term 2")
-    both = explain(replace(leaders, restarts=(restart(), other))).blame
-    assert "the disk forgot the vote of n2 and n3: they ended at" in both
+
+
+@pytest.mark.parametrize(
+    ("rule", "is_blamed"), [("one_vote", True), ("vote_own", True), ("election_safety", False), ("vote_log", False)]
+)
+def test_only_a_second_vote_shows_that_a_restart_lost_the_first(rule, is_blamed):
+    messages = tuple(ViolatingMessage(at_s * S, 7, "a message", source="n2", term=2) for at_s in (2, 5))
+    blame = explain(evidence(rule=rule, messages=messages, restarts=(restart(),))).blame
+    assert blame.startswith("the disk forgot the vote of n2" if is_blamed else f"a server broke a rule of Raft, {rule}")
+
+
+def test_a_vote_for_a_worse_log_is_blamed_on_the_entries_that_a_restart_lost():
+    messages = tuple(ViolatingMessage(at_s * S, 7, "a message", source="n2", term=2) for at_s in (2, 5))
+    blame = explain(evidence(rule="vote_log", messages=messages, restarts=(restart(log_before=9, log_after=4),))).blame
+    assert blame.startswith("acknowledged entries were lost by a restart: n2 had entries 5 to 9")
 
 
 def test_stores_that_differ():
