@@ -256,6 +256,8 @@ class CommandParser(argparse.ArgumentParser):
         hint = hint_for_unrecognized(self.prog.removeprefix("raftmon "), unrecognized, self._option_string_actions)
         if message == "argument --server-flag: expected one argument":
             hint = "write --server-flag=--FLAG, with an equals sign"
+        if unrecognized and not hint and any(action.dest == "options" for action in self._actions):
+            hint = "options of raftmon run go after --"
         print(f"{self.prog}: {message}{'; ' + hint if hint else ''}\nsee {self.prog} --help", file=sys.stderr)
         raise SystemExit(self.wrong_call)
 
