@@ -88,11 +88,13 @@ def test_that_fails_with_a_dead_node(cluster, monitor):
     cluster.pause("n2")
     monitor.add("n2<->n3 drop")
     monitor.when("term > 1000")
+    monitor.pause()
     raise KeyError("planted")
 
 def test_that_is_innocent(cluster, monitor):
     assert folders == [cluster.folder]
     assert [rule["name"] for rule in monitor.rules()] == ["kept"]
+    assert not monitor.stats()["paused"]
     eventually(lambda: len(cluster.answering()) == 3, "all nodes", 60)
 
 def test_that_fails_with_what_cannot_be_undone(cluster, monitor):
