@@ -213,6 +213,20 @@ def test_a_candidate_that_is_killed_with_its_votes_loses_for_that_reason(explain
     assert incident.causes == ("kill", "rule r1")
 
 
+@pytest.mark.parametrize(
+    ("stalls", "reason"),
+    [
+        ([TcpStall("n3", "n2", 1505 * MS, 2200 * MS)], "TCP's backoff during the election"),
+        ([], "lossy dropped packets"),
+    ],
+)
+def test_a_campaign_that_waits_for_a_retransmission_fails_for_that_reason(explain, stalls, reason):
+    lossy = rule("lossy", 0, 3000, "n3->n2", Mechanism.LOSS)
+    holds = [hold("n3->n2", RuleEffect.DROP_PACKET, 1500, 1700, 800, acts=2)]
+    incident = explain(None, 2.31, [VOTES_FOR_N3[0], *elect_n2_later()], KILL, lossy, holds=holds, stalls=stalls)
+    assert f"1 failed election: {reason}" in [phase.text for phase in incident.phases]
+
+
 def test_a_rule_that_drops_the_votes_prolongs_the_failover(explain):
     dropping = rule("rule r1", 0, 2000, "n2->n3", Mechanism.MESSAGES)
     holds = [hold("n2->n3", RuleEffect.DROP, 1501, 1501, kind="MsgVoteResp")]
