@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
 import gc
 import os
 import resource
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from raftmon.setup.errors import InputError, RaftmonError
 
 
-@contextlib.contextmanager
+@contextmanager
 def uncollected() -> Iterator[None]:
     """Disable the garbage collector during a block that creates many lasting objects, such as imports."""
     collecting = gc.isenabled()
@@ -25,7 +24,7 @@ def uncollected() -> Iterator[None]:
             gc.enable()
 
 
-@contextlib.contextmanager
+@contextmanager
 def lasting_imports() -> Iterator[None]:
     """Hide all that exists after a block of imports from the garbage collector, also when Python exits.
 
@@ -135,8 +134,7 @@ def has_cpu_quota() -> bool:
 
 def taken_bytes(*, resident: bool = True) -> int:
     """Return this process's resident memory in bytes, or the size of its address space."""
-    with open("/proc/self/statm", "rb") as statm:
-        return int(statm.read().split()[resident]) * os.sysconf("SC_PAGE_SIZE")
+    return int(Path("/proc/self/statm").read_bytes().split()[resident]) * os.sysconf("SC_PAGE_SIZE")
 
 
 def limit_memory(more_bytes: int) -> None:

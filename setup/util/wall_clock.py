@@ -80,8 +80,7 @@ class WallClock:
 
     def advance(self, until_ns: int) -> None:
         """Note that all stamps from before ``until_ns`` (CLOCK_MONOTONIC) have been converted."""
-        if until_ns > self._converted_ns:
-            self._converted_ns = until_ns
+        self._converted_ns = max(self._converted_ns, until_ns)
 
     def convert(self, stamp_ns: int) -> int:
         """Return the monotonic time of the next stamp in a sequence. Call ``ahead_ns`` between its arrival and this.

@@ -341,8 +341,7 @@ class Observed:
         # The interval is widened by the possible error of the clocks.
         end_ns = (end_ns if end_ns > call_ns else call_ns) + self._skew_ns
         call_ns -= self._skew_ns
-        if call_ns < self.start_ns:
-            self.start_ns = call_ns
+        self.start_ns = min(self.start_ns, call_ns)
 
         # The history of versions has values such as "blue@7". Its rows share their extras, to save memory.
         if version and outcome == OK and f in (READ, WRITE, CAS):

@@ -135,8 +135,7 @@ class Coverage:
         if leadership is None:
             leadership = self._terms[term] = _Leadership(leader)
         leadership.sent.add(first, last)
-        if commit > leadership.commit:
-            leadership.commit = commit
+        leadership.commit = max(leadership.commit, commit)
 
         node = self._nodes.get(follower)
         if node is None:
