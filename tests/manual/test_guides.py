@@ -16,7 +16,7 @@ import pytest
 
 from raftmon.testing import Definite, Indefinite, eventually
 from tests.support.manual_pages import DOCS, list_blocks, list_commands, read_section, split_first_test
-from tests.support.retries import attempts
+from tests.support.retries import record_retry
 from tests.tools.samples import read_saved_files
 
 ROOT = DOCS.parent
@@ -144,11 +144,12 @@ def test_the_page_shows_what_is_expected_of_its_commands(guide):
 @pytest.mark.sandbox
 @pytest.mark.parametrize("guide", EXPECTATIONS)
 def test_the_commands_end_as_the_page_says(guide, tmp_path):
-    for attempt in attempts(3, "a busy machine changed the leader, or left a verdict unknown"):
+    for attempt in range(3):  # a busy machine can change the leader, or leave a verdict unknown
         difference = follow_guide(guide, tmp_path / str(attempt))
         if not difference:
             return
         print(difference)
+        record_retry(f"attempt {attempt + 1} of 3: {difference.splitlines()[0]}")
     pytest.fail(difference)
 
 
