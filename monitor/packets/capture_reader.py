@@ -254,7 +254,7 @@ _DECOMPRESSION_ERRORS = (zlib.error, _GZIP_ERROR, zstandard.ZstdError, RuntimeEr
 def is_capture(path: Path) -> bool:
     """Whether the file begins like a pcap or pcapng file, packed or not."""
     try:
-        with _decompress(path.open("rb")) as file:
+        with path.open("rb") as packed, _decompress(packed) as file:
             magic = file.read(4)
     except (OSError, EOFError, *_DECOMPRESSION_ERRORS):
         return False
@@ -280,7 +280,7 @@ def _read_batches(path: Path, notes: CaptureNotes) -> Iterator[Sequence[Captured
     except OSError as error:
         raise InputError(f"cannot read {path}: {error.strerror}; give a pcap or pcapng file") from error
 
-    with file:
+    with notes.file, file:  # the unpackers of gzip and lz4 leave their file open
         magic = file.read(4)
         if len(magic) < 4 and (damage := _find_damage(file)):
             problem = f"{path} looks like a compressed file and cannot be unpacked ({damage})"

@@ -167,6 +167,23 @@ def test_a_packed_capture_is_read(tmp_path: Path, name: str) -> None:
             continue
 
 
+@pytest.mark.parametrize(
+    "read", [is_capture, lambda path: list(read_capture(path))], ids=["is_capture", "read_capture"]
+)
+@pytest.mark.parametrize("name", ["plain", "gzip", "zstd", "lz4"])
+def test_a_capture_is_closed_after_reading(tmp_path, monkeypatch, name, read):
+    import lz4.frame
+    import zstandard
+
+    pack = {"plain": bytes, "gzip": gzip.compress, "zstd": zstandard.compress, "lz4": lz4.frame.compress}[name]
+    path = tmp_path / "a.pcap"
+    path.write_bytes(pack(_pcap(101, [IP])))
+    with path.open("rb") as file, monkeypatch.context() as patch:
+        patch.setattr(Path, "open", lambda *_: file)
+        assert read(path)
+        assert file.closed
+
+
 def _block(kind: int, body: bytes) -> bytes:
     body += bytes(-len(body) % 4)
     size = len(body) + 12
