@@ -6,6 +6,7 @@ is uncertain is *info*. A ``Client`` is used by one thread.
 
 from __future__ import annotations
 
+import inspect
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -126,6 +127,14 @@ class Adapter(Protocol):
         The method may have an additional argument ``topology``, with the nodes among which a client searches for the
         leader.
         """
+
+
+def open_client(adapter: Adapter, node: Host, timeout_s: float, topology: Topology | None) -> Client:
+    """Return the adapter's client of a node. The adapter gets the topology if its ``connect`` has that parameter."""
+    connect: Callable[..., Client] = adapter.connect
+    if "topology" in inspect.signature(connect).parameters:
+        return connect(node, timeout_s, topology=topology)
+    return connect(node, timeout_s)
 
 
 def clients_are(which: type | str) -> Callable[[Any], type]:

@@ -25,7 +25,6 @@ from raftmon.monitor.raft.codecs.net_rpc import NetRpcCall, NetRpcTap
 from raftmon.monitor.raft.codecs.own_entries import with_entries
 from raftmon.monitor.raft.message import KINDS, Channel, Entry, LoggedOperation, RaftMessage
 from raftmon.monitor.raft.variant import Variant
-from raftmon.setup.old_names import renamed
 
 __all__ = [
     "GRPC_ROW",
@@ -64,5 +63,3 @@ __all__ = [
     "unit_of",
     "with_entries",
 ]
-
-__getattr__ = renamed(__name__, {"Operation": "LoggedOperation"})

@@ -5,8 +5,5 @@ from __future__ import annotations
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.workloads.base import Call, OperationResult, ThreadPlan, Workload
 from raftmon.driver.workloads.registry import WorkloadKind
-from raftmon.setup.old_names import renamed
 
 __all__ = ["Call", "OperationResult", "Outcome", "ThreadPlan", "Workload", "WorkloadKind"]
-
-__getattr__ = renamed(__name__, {"Told": "OperationResult"})

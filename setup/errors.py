@@ -48,13 +48,6 @@ def is_full(error: BaseException) -> bool:
     return of_sqlite or (isinstance(error, OSError) and error.errno in NO_ROOM)
 
 
-def nearest(word: str, known: Iterable[str], least: float = 0.0) -> list[str]:
-    """Return up to three known words similar to ``word``, best first. ``least``: the minimum similarity, 0 to 1."""
-    from difflib import get_close_matches  # for a mistake alone: every command starts with this module
-
-    return get_close_matches(word, list(known), 3, least)
-
-
 def find_near_misses(word: str, known: Iterable[str]) -> list[str]:
     """Return up to three known words that ``word`` nearly is, best first.
 

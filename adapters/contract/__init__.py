@@ -6,21 +6,7 @@ caused by the adapter or by the system.
 
 from __future__ import annotations
 
-from raftmon.adapters.contract.checks import CHECKS, Check, run_contract
-from raftmon.adapters.contract.cluster import Broken, Context, ContractCluster, Skipped
-from raftmon.adapters.contract_results import CheckResult
+from raftmon.adapters.contract.checks import run_contract
+from raftmon.adapters.contract.cluster import Context, ContractCluster
 
-__all__ = [
-    "CHECKS",
-    "Broken",
-    "Check",
-    "CheckResult",
-    "Context",
-    "ContractCluster",
-    "LoopbackCluster",
-    "Skipped",
-    "run_contract",
-]
-
-LoopbackCluster = ContractCluster
-"""The name of ``ContractCluster`` in the first releases."""
+__all__ = ["Context", "ContractCluster", "run_contract"]

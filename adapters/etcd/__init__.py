@@ -1,9 +1,6 @@
 """etcd."""
 
 from raftmon.adapters.declarations import Documented, SearchedSystem, SystemKind
-from raftmon.setup.old_names import names_of
-
-__getattr__ = names_of(__name__)
 
 _PROMISED = Documented(
     "Strict serializability: operations take effect one after the other, in an order that agrees with real time. "

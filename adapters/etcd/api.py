@@ -155,21 +155,13 @@ class Watched(NamedTuple):
 
 
 class EtcdApi:
-    """The API of one node at ``target`` (``IP:port``). Raises EtcdRefused if etcd returns an error.
+    """The API of one node, with the TLS and the user of its endpoint. Raises EtcdRefused if etcd returns an error.
 
-    ``channel`` opens another kind of channel to the target than that of ``grpcio``. If ``target`` is the
-    adapter's ``endpoint(node)``, requests have its TLS and its user.
+    ``channel`` opens another kind of channel to the endpoint's target than that of ``grpcio``.
     """
 
-    def __init__(
-        self,
-        target: str | Endpoint,
-        timeout_s: float = 5.0,
-        channel: Callable[[str], Any] | None = None,
-        *,
-        tls: TlsIdentity | None = None,
-    ) -> None:
-        self._endpoint = target if isinstance(target, Endpoint) else Endpoint(target, tls=tls)
+    def __init__(self, endpoint: Endpoint, timeout_s: float = 5.0, channel: Callable[[str], Any] | None = None) -> None:
+        self._endpoint = endpoint
         self.target = self._endpoint.target
         self._channel = channel(self.target) if channel else open_channel(self.target, self._endpoint.tls)
         self._timeout_s = timeout_s

@@ -22,12 +22,10 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.capabilities import Granted
-from raftmon.adapters.etcd.api import CHANNEL_OPTIONS as CHANNEL_OPTIONS  # earlier releases had it in this module
 from raftmon.adapters.etcd.api import connect_channel, open_channel, range_end, watch_requests
 from raftmon.adapters.etcd.endpoint import Endpoint, Metadata, make_metadata, needs_login
 from raftmon.adapters.etcd.outcomes import BROKEN, ETCD, UNREACHABLE
 from raftmon.adapters.outcomes import judge, raise_outcome
-from raftmon.adapters.tls_identity import TlsIdentity
 
 _MAX_WAITING = 10_000
 """The number of a watch's responses that are buffered for a slow reader. If there are more, the watch ends."""
@@ -132,29 +130,12 @@ def value_of(response: Any) -> Any:
     return orjson.loads(response.kvs[0].value) if response.kvs else None
 
 
-def hash_kv(target: str, revision: int, timeout_s: float, login: Endpoint | None = None) -> tuple[int, int]:
-    """Return the hash of a node's keys up to a revision (0: its newest), and that revision.
-
-    Raises Definite if the node has not reached the revision, or does not respond.
-    """
-    if login is not None:
-        login.renew(timeout_s)
-    metadata = make_metadata(login.token if login else "")
-    request = rpc_pb2.HashKVRequest(revision=revision)
-    with open_channel(target, tls=None) as channel:
-        try:
-            response = rpc_pb2_grpc.MaintenanceStub(channel).HashKV(request, timeout=timeout_s, metadata=metadata)
-        except grpc.RpcError as error:
-            raise_outcome(ETCD, error.code().name, error.details() or "", read=True, cause=error)
-    return response.hash, revision or response.header.revision
-
-
 class EtcdClient:
     """A connection to one node.
 
     ``revision`` is the store's revision in the header of the last response (0 before the first), and ``term`` its Raft
-    term. Requests are sent as the user of ``login``, or else of ``target``. One that is refused for its token fails,
-    and the client logs in before the next one.
+    term. Requests are sent as the endpoint's user. One that is refused for its token fails, and the client logs in
+    before the next one.
 
     With ``connect_s``, the client connects before a call, within that time. Otherwise ``timeout_s`` includes the
     handshakes, so that on a slow link each call that follows a timeout would time out too.
@@ -166,22 +147,19 @@ class EtcdClient:
 
     def __init__(
         self,
-        target: str | Endpoint,
+        endpoint: Endpoint,
         timeout_s: float,
         *,
         serializable: bool = False,
-        login: Endpoint | None = None,
-        tls: TlsIdentity | None = None,
         connect_s: float | None = None,
     ) -> None:
         self._held_locks: dict[tuple[str, int], tuple[str, int]] = {}  # the locks: (name, token) -> key, lease
-        self._endpoint = target if isinstance(target, Endpoint) else Endpoint(target, tls=tls)
+        self._endpoint = endpoint
         self._timeout_s = timeout_s
         self._connect_s = connect_s
         self._serializable = serializable
         self._is_broken = False
-        self._login = login or self._endpoint
-        self._is_logged_in = self._login.renew(timeout_s)
+        self._is_logged_in = self._endpoint.renew(timeout_s)
         self._open()
 
     def _open(self) -> None:
@@ -195,7 +173,7 @@ class EtcdClient:
 
     @property
     def _metadata(self) -> Metadata:
-        return make_metadata(self._login.token)
+        return make_metadata(self._endpoint.token)
 
     def _reconnect_if_broken(self) -> None:
         """Connect again if the last connection broke, and log in if the last login or its token failed."""
@@ -204,7 +182,7 @@ class EtcdClient:
             self._channel.close()
             self._open()
         if not self._is_logged_in:
-            self._is_logged_in = self._login.renew(self._timeout_s)
+            self._is_logged_in = self._endpoint.renew(self._timeout_s)
 
     def _raise_outcome(self, error: grpc.RpcError, *, read: bool) -> NoReturn:
         """Raise Definite or Indefinite for a failed call, and note whether the next call needs a new connection."""

@@ -12,7 +12,6 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.etcd.outcomes import ETCD, code_name
 from raftmon.adapters.outcomes import raise_outcome
 from raftmon.adapters.tls_identity import TlsIdentity, open_http
-from raftmon.setup.plugins.names import by_name
 
 _GRPC_UNKNOWN = 2
 _LOGIN_ERRORS = ("user name is empty", "invalid auth token", "revision of auth store is old")
@@ -44,10 +43,3 @@ def call(
 def wants_user(message: str) -> bool:
     """Whether etcd refused a request because its token was missing, forgotten, or older than the list of users."""
     return any(words in message for words in _LOGIN_ERRORS)
-
-
-def __getattr__(name: str) -> Any:
-    """Return ``Endpoint`` under the name with which programs for earlier releases make a client's ``login``."""
-    if name != "EtcdLogin":
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return by_name("raftmon.adapters.etcd.endpoint:Endpoint")

@@ -14,11 +14,11 @@ from collections.abc import Iterable
 import orjson
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.etcd.adapter import CLIENT_PORT
 from raftmon.adapters.etcd.codec.raftpb import read_message
 from raftmon.adapters.etcd.codec.requests import published_name
 from raftmon.adapters.etcd.editing.agent import ETCD_PEER_PORT, EtcdPeers, encode_message
 from raftmon.adapters.etcd.endpoint import Endpoint, find_endpoint, needs_login
+from raftmon.adapters.etcd.settings import CLIENT_PORT
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.polling import http_date
 from raftmon.driver.histories.operation import Outcome

@@ -1,9 +1,6 @@
 """Apache Kafka with KRaft."""
 
 from raftmon.adapters.declarations import Documented, SearchedSystem, SystemKind
-from raftmon.setup.old_names import names_of
-
-__getattr__ = names_of(__name__)
 
 SYSTEMS = {
     "kafka": SystemKind(

@@ -1,9 +1,6 @@
 """A register in memory that can misbehave on request, and a system that stores nothing."""
 
 from raftmon.adapters.declarations import SystemKind
-from raftmon.setup.old_names import names_of
-
-__getattr__ = names_of(__name__)
 
 SYSTEMS = {
     "memory": SystemKind(

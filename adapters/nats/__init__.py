@@ -1,9 +1,6 @@
 """nats-server with JetStream."""
 
 from raftmon.adapters.declarations import Documented, SearchedSystem, SystemKind
-from raftmon.setup.old_names import names_of
-
-__getattr__ = names_of(__name__)
 
 _JETSTREAM = "https://docs.nats.io/nats-concepts/jetstream#persistent-and-consistent-distributed-storage"
 

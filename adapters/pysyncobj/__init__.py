@@ -1,9 +1,6 @@
 """PySyncObj, a Raft library for Python."""
 
 from raftmon.adapters.declarations import Documented, SearchedSystem, SystemKind
-from raftmon.setup.old_names import names_of
-
-__getattr__ = names_of(__name__)
 
 SYSTEMS = {
     "pysyncobj": SystemKind(

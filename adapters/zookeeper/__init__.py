@@ -1,9 +1,6 @@
 """ZooKeeper."""
 
 from raftmon.adapters.declarations import Documented, SystemKind
-from raftmon.setup.old_names import names_of
-
-__getattr__ = names_of(__name__)
 
 SYSTEMS = {
     "zookeeper": SystemKind(

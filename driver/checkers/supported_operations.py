@@ -16,6 +16,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from difflib import get_close_matches
 
 import numpy as np
 
@@ -28,7 +29,6 @@ from raftmon.driver.checkers.interpretations import other_interpretations
 from raftmon.driver.checkers.registry import CheckerKind
 from raftmon.driver.checkers.runner import Limited
 from raftmon.driver.histories.history import History, is_pair
-from raftmon.setup.errors import nearest
 
 _LEAST_TRIAL_S = 2.0
 _SIMPLE_CHECKERS = frozenset(("fifo-queue", "unordered-queue", "lock", "set-full"))
@@ -197,7 +197,8 @@ class Understanding:
         result.advice.append(Advice.CHOOSE_CHECKER)
         clauses = [_format_counts(unfit_values)] if unfit_values else []
         if unknown_functions:
-            meant = {name: nearest(name, self.kind.functions or (), _TYPO_SIMILARITY) for name in unknown_functions}
+            known = list(self.kind.functions or ())
+            meant = {name: get_close_matches(name, known, 1, _TYPO_SIMILARITY) for name in unknown_functions}
             typo_hints = [f"did you mean {similar[0]} by {name}?" for name, similar in meant.items() if similar]
             clauses.append(
                 " ".join([f"{_format_counts(unknown_functions)}, which no checker here understands", *typo_hints])

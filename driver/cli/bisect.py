@@ -89,7 +89,7 @@ def parser(options: CommandParser) -> None:
     options.add("--good REV", "a commit that is free of the bug, before or after the bad one")
     options.add("--bad REV", "a commit that has the bug")
     options.add("--here", "test the checkout in this folder, for git bisect run")
-    options.add("--fixed --mended", "with --here: the new commits are those free of the bug", dest="mended")
+    options.add("--fixed", "with --here: the new commits are those free of the bug")
     options.add("--build CMD", "the shell command that builds the server")
     options.add(
         "--binary PATH",
@@ -158,7 +158,7 @@ def _test_checkout(arguments: argparse.Namespace) -> int:
 
     if has_bug is None:
         return _GIT_SKIP
-    new_commits_have_bug = not arguments.mended
+    new_commits_have_bug = not arguments.fixed
     return _GIT_NEW if has_bug == new_commits_have_bug else _GIT_OLD
 
 

@@ -101,9 +101,7 @@ def parser(options: CommandParser) -> None:
         float,
     )
     options.add("--closed", "for a capture: assume that it includes every client that writes (docs/captures.md)")
-    options.add(
-        "--all-reads --strict", "for a capture: also check reads that are documented as possibly stale", dest="strict"
-    )
+    options.add("--all-reads", "for a capture: also check reads that are documented as possibly stale")
     options.add(
         "--skew-ms MS",
         "for several captures: how much their clocks may differ (default: found from packets that are in both)",
@@ -245,7 +243,7 @@ def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: 
                 capture_checker, operations, arguments.timeout, arguments.memory or MEMORY_MB
             ),
             closed=arguments.closed,
-            strict=arguments.strict,
+            strict=arguments.all_reads,
             skew_ms=arguments.skew_ms,
             memory_mb=arguments.memory,
             tls_keys=arguments.tls_keys,
@@ -422,7 +420,7 @@ def _find_ignored_on_history(arguments: argparse.Namespace, checkers: Sequence[C
     given = {
         "--skew-ms": arguments.skew_ms,
         "--closed": arguments.closed,
-        "--strict": arguments.strict,
+        "--all-reads": arguments.all_reads,
         "--tls-keys": arguments.tls_keys,
     }
     ignored = {option: "it applies to captures, and this is a history" for option, value in given.items() if value}

@@ -20,7 +20,6 @@ import os
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any
 
 from rich.table import Table
 
@@ -259,7 +258,7 @@ def _compare_systems(arguments: argparse.Namespace) -> int:
     runs = observe_systems(matrix, arguments.store, say, resume=arguments.resume, jobs=arguments.jobs)
 
     if arguments.json:
-        print_json({system: _list_rounds([run for run in runs if run.system == system]) for system in matrix.systems})
+        print_json({system: [run.to_json() for run in runs if run.system == system] for system in matrix.systems})
     else:
         _print_comparison(runs)
     for run in runs:
@@ -273,20 +272,6 @@ def _compare_systems(arguments: argparse.Namespace) -> int:
     figure.write_text(draw_throughput(runs), "utf-8")
     say(f"figure: {figure}")
     return exit_status(rows, len(rows))
-
-
-def _list_rounds(runs: Sequence[ComparedRun]) -> list[dict[str, Any]]:
-    """Return an object per round of one system, with all its ``experiments``.
-
-    Its own fields are those of the only experiment, or of the partial partition, which programs expect there.
-    """
-    names = list(dict.fromkeys(run.experiment for run in runs))
-    main_name = "partial-partition" if len(names) > 1 else names[0]
-    rounds = []
-    for start in range(0, len(runs), len(names)):
-        experiments = {run.experiment: run.to_json() for run in runs[start : start + len(names)]}
-        rounds.append({**experiments[main_name], "experiments": experiments})
-    return rounds
 
 
 def _print_comparison(runs: Sequence[ComparedRun]) -> None:

@@ -26,12 +26,11 @@ from raftmon.setup.errors import InputError
 def parser(options: CommandParser) -> None:
     options.add("--queue N", "the NFQUEUE number to serve", int)
     options.add(
-        "--client-ports --clients PORT",
+        "--client-ports PORT",
         "check client traffic on these TCP ports (default: all) instead of the traffic between nodes, and print a "
         "verdict every few seconds. The exit status is the same as for `raftmon check`",
         int,
         nargs="*",
-        dest="clients",
     )
     options.add("--interface NAME", "with --client-ports: only packets on this interface (default: all)")
     options.add("--closed", "with --client-ports: no client elsewhere writes (docs/captures.md)")
@@ -59,12 +58,12 @@ def parser(options: CommandParser) -> None:
 
 def main(arguments: argparse.Namespace) -> int:
     """Serve until interrupted."""
-    if arguments.clients is not None:
+    if arguments.client_ports is not None:
         return _watch_clients(arguments)
     if arguments.queue is None:
-        raise InputError("raftmon monitor needs --queue N and the nodes, or --clients")
+        raise InputError("raftmon monitor needs --queue N and the nodes, or --client-ports")
     if arguments.interface or arguments.closed or arguments.tls_keys:
-        raise InputError("--interface, --closed and --tls-keys need --clients")
+        raise InputError("--interface, --closed and --tls-keys need --client-ports")
     if arguments.store is not None and arguments.record is None:
         raise InputError("--store lists a recording: give --record DIR too")
 
@@ -109,15 +108,17 @@ def _print_summary(outcome: AttachOutcome) -> None:
 
 def _watch_clients(arguments: argparse.Namespace) -> int:
     if arguments.queue is not None or arguments.node or arguments.rule or arguments.rules or arguments.install:
-        raise InputError("--clients copies packets and needs no queue: leave --queue, --node, --rule and --install out")
+        raise InputError(
+            "--client-ports copies packets and needs no queue: leave --queue, --node, --rule and --install out"
+        )
     for name in ("present", "system", "codec", "strict", "store"):
         if getattr(arguments, name):
-            _warn(f"warning: --{name} has no effect with --clients")
-    if any(not 0 < port < 65_536 for port in arguments.clients) or len(arguments.clients) > 100:
-        raise InputError("--clients takes up to 100 TCP ports, from 1 to 65535")
+            _warn(f"warning: --{name} has no effect with --client-ports")
+    if any(not 0 < port < 65_536 for port in arguments.client_ports) or len(arguments.client_ports) > 100:
+        raise InputError("--client-ports takes up to 100 TCP ports, from 1 to 65535")
 
     config = ClientWatchConfig(
-        ports=arguments.clients,
+        ports=arguments.client_ports,
         interface=arguments.interface,
         record=arguments.record,
         closed=arguments.closed,

@@ -17,31 +17,18 @@ from raftmon.driver.scenarios.templates import (
 from raftmon.setup.util.shell_commands import format_command
 
 
-class _Default(str):
-    """A default that differs from the same text typed by the user."""
-
-    __slots__ = ()
-
-
-_DEFAULT_SYSTEM = _Default("etcd")
-
-
 @command(__doc__)
 def parser(options: CommandParser) -> None:
     options.add("action", "what to do", choices=("new",))
     options.add("name", "the file's name; .py is optional", metavar="NAME")
-    options.add(
-        "--system NAME",
-        "the system under test (default: etcd, or the first system that fits the kind)",
-        default=_DEFAULT_SYSTEM,
-    )
+    options.add("--system NAME", "the system under test (default: etcd, or the first system that fits the kind)")
     options.add("--kind", "what the report is about; without it, an example with explanations", choices=KINDS)
 
 
 def main(arguments: argparse.Namespace) -> int:
     """Write the scenario, and print the command that runs it."""
     fitting_system = "nats" if arguments.kind == "queue" else "etcd"  # etcd has no queues
-    system = fitting_system if arguments.system is _DEFAULT_SYSTEM else arguments.system
+    system = arguments.system or fitting_system
     path = new_scenario(arguments.name, system, arguments.kind)
     shown_path = path if path.is_absolute() else f"./{path}"
     print(f"{shown_path} was created: edit it (docs/scenarios.md), and run it with")

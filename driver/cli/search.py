@@ -232,15 +232,11 @@ def _default_ways(system: str) -> list[str]:
 
 
 def _merge_json(reports: Mapping[str, SearchReport]) -> dict[str, Any]:
-    """Return what ``--json`` prints for one or several searches.
-
-    Of several, the search over orders has its fields at the top level, and the others are nested under their names.
-    """
+    """Return what ``--json`` prints for one search, or for several, each under its name."""
     if len(reports) == 1:
         return next(iter(reports.values())).value
     values = {way: report.value for way, report in reports.items()}
-    top_level_fields = values.pop(_ORDERS, {})
-    return {**top_level_fields, **values, "found": _list_findings(reports)}
+    return {**values, "found": _list_findings(reports)}
 
 
 def _list_findings(reports: Mapping[str, SearchReport]) -> list[dict[str, Any]]:

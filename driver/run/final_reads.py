@@ -20,7 +20,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.adapters.base import Client, Definite
+from raftmon.adapters.base import Client, Definite, open_client
 from raftmon.adapters.capabilities import Hash, Inspect, capability
 from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.stores_agree import differing_keys
@@ -34,7 +34,6 @@ from raftmon.driver.storage.private_data import BACKUP_KEY, collect_own_texts, h
 from raftmon.driver.storage.run_folder import STORES, RunFolder
 from raftmon.driver.workloads.base import Call, Workload, hooks
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host
 from raftmon.setup.util.byte_texts import parse_bytes
 from raftmon.setup.util.waiting import attempt, until
@@ -136,7 +135,7 @@ def _make_readers(
     nodes = cluster.list_voters()
     readers = []
     for number, node in enumerate(nodes):
-        connect = functools.partial(compatible_call, cluster.adapter.connect, node, op_timeout_s, topology=topology)
+        connect = functools.partial(open_client, cluster.adapter, node, op_timeout_s, topology)
         if node.name in lagging:
             connect = functools.partial(_refuse_stale_node, node.name)
         where = {"node": node.name, "host": "driver"}

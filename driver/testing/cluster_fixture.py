@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import importlib
 import itertools
 import shlex
 import sqlite3
@@ -16,7 +15,7 @@ from random import Random
 from signal import SIGKILL, SIGTERM
 from typing import Any, cast
 
-from raftmon.adapters.base import Client
+from raftmon.adapters.base import Client, open_client
 from raftmon.adapters.capabilities import Backups
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
@@ -65,17 +64,9 @@ from raftmon.driver.testing.run_warnings import Notice, RunWarnings
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Link
 from raftmon.setup.util.mechanisms import Peers, check_peers
 from raftmon.setup.util.waiting import NotInTime, eventually
-
-
-def __getattr__(name: str) -> Any:
-    """Serve programs that import ``TestMonitor`` from this module."""
-    if name != "TestMonitor":
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return importlib.import_module("raftmon.driver.testing.monitor_fixture").TestMonitor
 
 
 @dataclass(slots=True)
@@ -275,7 +266,7 @@ class TestCluster:
         timeout_s = self._timeout_s if timeout_s is None else timeout_s
         topology = self.inner.topology
         server = topology.host(resolve_host(self, "cluster.connect", node))
-        client: Client = compatible_call(self.inner.adapter.connect, server, timeout_s, topology=topology)
+        client = open_client(self.inner.adapter, server, timeout_s, topology)
         if (host := find_client_host()) is not None:
             keep_on_host(client, host)
         self.inner.own_client_hosts.add(host)

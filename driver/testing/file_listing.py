@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from raftmon.adapters.base import open_client
 from raftmon.adapters.capabilities import OneNode
 from raftmon.adapters.file_check import KEY_PREFIX, FileReport, format_rows
 from raftmon.adapters.raft_traits import traits_of
@@ -16,7 +17,6 @@ from raftmon.monitor.raft.database.contents import list_systems
 from raftmon.monitor.raft.database.query import cluster_now, read_meta
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.inferences import GROUPS, MessageType, list_corrections, list_message_types
-from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host
 from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.waiting import attempt, until
@@ -39,7 +39,7 @@ def provoke_messages(cluster: Cluster) -> None:
         return
 
     def write(node: Host) -> bool:
-        client = compatible_call(cluster.adapter.connect, node, _WRITE_S, topology=cluster.topology)
+        client = open_client(cluster.adapter, node, _WRITE_S, cluster.topology)
         with contextlib.closing(client):
             if isinstance(client, OneNode):
                 client.stay_at_node()

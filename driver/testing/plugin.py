@@ -21,7 +21,6 @@ from typing import Any
 
 import pytest
 
-import raftmon.setup.old_names  # noqa: F401 (test files may import by them)
 from raftmon.driver.testing import options
 from raftmon.driver.testing.deadlines import PYTEST_TIMEOUT_S, find_timeout_s
 from raftmon.driver.testing.outcomes import BadVerdict, HasKnownBug, NeverEntered, RuleBroken

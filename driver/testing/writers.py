@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from functools import partial
 
+from raftmon.adapters.base import open_client
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.clients.worker import CallResult, ClientSession
@@ -15,7 +16,6 @@ from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.faults.base import Background
 from raftmon.driver.workloads.base import Call
 from raftmon.driver.workloads.values import RegisterWorkload
-from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.util.waiting import eventually
 
 _FIRST_PROCESS = 2_100_000_000
@@ -57,7 +57,7 @@ class Writers:
     def _connect(self, node: str, timeout_s: float) -> ClientSession:
         topology = self._cluster.topology
         host = topology.host(node)
-        connect = partial(compatible_call, self._cluster.adapter.connect, host, timeout_s, topology=topology)
+        connect = partial(open_client, self._cluster.adapter, host, timeout_s, topology)
         process = _FIRST_PROCESS + len(self._sessions) * _PROCESSES_PER_SESSION
         session = ClientSession(connect, RegisterWorkload(), self._events, process, 1, {"node": node, "host": "driver"})
         self._sessions.append(session)

@@ -19,8 +19,6 @@ from raftmon.setup.errors import InputError
 
 CHOICES = ("uniform", "zipf", "hot")
 MAX_KEYS = 1_000_000
-SOME = (1, math.inf)
-"""The bounds of a count that must be at least 1, for ``WithParameters``."""
 
 
 def key_chooser(names: Sequence[str], choice: str = "uniform", skew: float = 0.99) -> Callable[[float], str]:
@@ -128,27 +126,13 @@ class WithParameters:
     name = ""
     needs: tuple[type, ...] = ()
 
-    def __init__(
-        self,
-        given: dict[str, Any] | None = None,
-        *,
-        constructor_arguments: dict[str, Any] | None = None,
-        **bounds: tuple[float, float],
-    ) -> None:
-        """Store the arguments of the subclass's ``__init__``, which passes its ``locals()`` before it adds any.
-
-        Pass them either as ``given`` or as ``constructor_arguments``. ``bounds`` has the minimum and the maximum of
-        numeric parameters, as in ``keys=(1, 100)``. Raises InputError if a parameter is out of its range.
-        """
-        if (given is None) == (constructor_arguments is None):
-            raise TypeError("pass locals() once, as in super().__init__(locals())")
-        self._parameters = dict(given or constructor_arguments or {})
+    def __init__(self, *, constructor_arguments: dict[str, Any]) -> None:
+        """Store the arguments of the subclass's ``__init__``, which passes its ``locals()`` before it adds any."""
+        self._parameters = dict(constructor_arguments)
         for implicit_name in ("self", "__class__"):
             self._parameters.pop(implicit_name, None)
         if self._parameters.get("prefix") == "":
             del self._parameters["prefix"]
-        for name, (minimum, maximum) in bounds.items():
-            self._check_range(name, minimum=minimum, maximum=maximum)
 
     def _check_range(self, name: str, *, minimum: float, maximum: float = math.inf) -> None:
         """Raise InputError if the parameter with this name is out of range."""

@@ -25,7 +25,6 @@ from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.workloads.base import Call, OperationResult, Plan, WithParameters, key_chooser
 from raftmon.driver.workloads.values import AppendWorkload, RegisterWorkload
 from raftmon.setup.errors import InputError
-from raftmon.setup.plugins.user_code import compatible_call
 
 _DRAIN_MOST = 20_000  # values per drain; further drains follow
 _DRAINS = 3  # through each node: values held by a dead consumer return a moment later
@@ -327,7 +326,7 @@ def run_watch_session(client: Any, call: Call, session_s: float) -> OperationRes
 
 def _watch_from(client: Any, start: int, session_s: float, pause_after_response_s: float) -> OperationResult:
     if isinstance(client, WatchResponses):
-        received = compatible_call(client.watch_responses, PREFIX, start, session_s, pause_s=pause_after_response_s)
+        received = client.watch_responses(PREFIX, start, session_s, pause_s=pause_after_response_s)
         responses = list(received)
     else:
         responses = list(_group_by_revision(client.watch(PREFIX, start, session_s)))

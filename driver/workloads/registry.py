@@ -10,14 +10,13 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.adapters.base import Adapter
+from raftmon.adapters.base import Adapter, open_client
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.workloads import coordination, deliveries, values
 from raftmon.driver.workloads.base import Workload
 from raftmon.driver.workloads.base import hooks as workload_hooks
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import first_line, kinds_of
-from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import NODE_NET, Host, Topology
 
 
@@ -77,7 +76,7 @@ def check_needs(workload: Workload, adapter: Adapter) -> None:
     elif not declared.nodes_needed:
         # A system without nodes can make a client right now, before any cluster runs.
         placeholder_node = Host(adapter.name, 0, NODE_NET)
-        client = compatible_call(adapter.connect, placeholder_node, 1.0, topology=Topology((placeholder_node,)))
+        client = open_client(adapter, placeholder_node, 1.0, Topology((placeholder_node,)))
         check_client(workload, client, adapter.name)
 
 

@@ -284,7 +284,8 @@ class Consumer(Protocol):
 class Flow(NamedTuple):
     """One direction of a connection: its endpoints as text, and whether the capture has its first packet.
 
-    ``opener`` is true for the side that sent the SYN, or else the first captured packet.
+    ``opener`` is true for the side that sent the SYN, or else the first captured packet. ``dialled_ns`` is the time
+    of that SYN, or 0 if it is not known.
     """
 
     source: str
@@ -293,11 +294,20 @@ class Flow(NamedTuple):
     target_port: int
     opener: bool
     from_start: bool
+    dialled_ns: int = 0
 
     @property
     def reverse(self) -> Flow:
         """The other direction of the same connection."""
-        return Flow(self.target, self.target_port, self.source, self.source_port, not self.opener, self.from_start)
+        return Flow(
+            self.target,
+            self.target_port,
+            self.source,
+            self.source_port,
+            not self.opener,
+            self.from_start,
+            self.dialled_ns,
+        )
 
 
 class _Half(HalfStream):

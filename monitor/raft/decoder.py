@@ -88,12 +88,6 @@ class WireEvent:
     packet: int
 
 
-class _DialledFlow(Flow):
-    """A flow with the time of its SYN. That is not among the six fields, which codecs unpack."""
-
-    dialled_ns = 0
-
-
 class Decoder:
     """Decodes packets, which must be added in the order in which they were captured.
 
@@ -299,7 +293,7 @@ class Decoder:
             ordered=name in self._codec_by_name[codec].ordered,
             answers_bear_own_term=self._codec_by_name[codec].answers_bear_own_term,
             opened_ns=self.now_ns,
-            age_ns=self.now_ns - (flow.dialled_ns if isinstance(flow, _DialledFlow) else 0),
+            age_ns=self.now_ns - flow.dialled_ns,
             stale_senders=self._codec_by_name[codec].stale_senders,
             answers_last=self._codec_by_name[codec].answers_last,
             server_port=server_port if flow.from_start else 0,
@@ -319,8 +313,7 @@ class Decoder:
                 return _ByteCounter(self.left_out, "foreign"), _ByteCounter(self.left_out, "foreign")
 
         if client.from_start:
-            client, server = _DialledFlow(*client), _DialledFlow(*server)
-            client.dialled_ns = server.dialled_ns = self.now_ns
+            client, server = client._replace(dialled_ns=self.now_ns), server._replace(dialled_ns=self.now_ns)
         client_tap = _ProtocolSniffer(self, client)
         server_tap = _ProtocolSniffer(self, server)
         client_tap.peer = server_tap

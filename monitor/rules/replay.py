@@ -15,13 +15,11 @@ from typing import Any
 
 from raftmon.monitor.dry_run.evaluator import DryRun, MessageResult, ReplayResult
 from raftmon.monitor.dry_run.recording import open_recording
-from raftmon.monitor.dry_run.samples import MessageSample, Sample, craft, parse_packet, parse_samples
+from raftmon.monitor.dry_run.samples import MessageSample, Sample, parse_samples
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.monitor.rules.scripts import Scripts
 from raftmon.monitor.rules.sources import PythonRule, RuleSource, Subject, is_python
 from raftmon.setup.errors import InputError
-
-__all__ = ["MessageResult", "MessageSample", "ReplayResult", "Sample", "craft", "parse_packet", "replay"]
 
 Rules = RuleSet | Scripts | str | PythonRule | Sequence[dict[str, Any] | str | PythonRule]
 

@@ -11,16 +11,13 @@ from pathlib import Path
 from types import ModuleType
 
 from raftmon.setup.errors import InputError
-from raftmon.setup.old_names import import_advice
 from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.util.file_names import has_suffix
 
 
 def load_failure(error: BaseException) -> str:
     """Return in one line why a user's Python file could not be loaded."""
-    advice = import_advice(error)
-    text = str(error) if isinstance(error, InputError) else with_place(error)
-    return text + (f"; {advice}" if advice else "")
+    return str(error) if isinstance(error, InputError) else with_place(error)
 
 
 @contextlib.contextmanager

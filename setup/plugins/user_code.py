@@ -8,14 +8,12 @@ from __future__ import annotations
 
 import functools
 import importlib.metadata
-import inspect
 import os
 import sys
 import sysconfig
 import traceback
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from raftmon.setup.errors import EXIT_USAGE, RaftmonError
 from raftmon.setup.util.secret_variables import redact
@@ -98,39 +96,3 @@ def list_extensions() -> set[str]:
     """Return the top-level names of installed packages that add something to raftmon."""
     points = (point for group in _GROUPS for point in added(group))
     return {point.module.partition(".")[0] for point in points}
-
-
-Answer = TypeVar("Answer")
-
-
-def compatible_call(method: Callable[..., Answer], *always: Any, **added: Any) -> Answer:
-    """Return ``method(*always)``, with those of the arguments ``added`` that it takes.
-
-    This lets methods that users implement get new arguments, while older classes still work.
-
-    - ``always``: the arguments that the method had in the first released version, in order
-    - ``added``: later arguments, oldest first. The method gets one if a parameter has its name. Remaining parameters
-      without a default get the others in order. ``*args`` and ``**kwargs`` get none, as an older class may get them.
-
-    It takes about 50 µs, so call it once per connection or session, not once per packet.
-    """
-    try:
-        parameters = list(inspect.signature(method).parameters.values())
-    except (TypeError, ValueError):  # compiled, without a signature
-        return method(*always)
-
-    # Find the parameters that ``always`` leaves open, and which of them can be passed by name.
-    positional_kinds = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
-    open_positions = [parameter for parameter in parameters if parameter.kind in positional_kinds][len(always) :]
-    names = {parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY}
-    names |= {parameter.name for parameter in open_positions if parameter.kind is parameter.POSITIONAL_OR_KEYWORD}
-
-    # Pass the added arguments by name if possible, and fill the remaining required parameters in order.
-    by_name = {name: value for name, value in added.items() if name in names}
-    others = [value for name, value in added.items() if name not in names]
-    unfilled = [
-        parameter
-        for parameter in open_positions
-        if parameter.default is parameter.empty and parameter.name not in by_name
-    ]
-    return method(*always, *others[: len(unfilled)], **by_name)

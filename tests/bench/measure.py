@@ -15,7 +15,8 @@ from typing import Any
 
 import numpy as np
 
-from raftmon.adapters.etcd.adapter import CLIENT_PORT, EtcdAdapter
+from raftmon.adapters.etcd.adapter import EtcdAdapter
+from raftmon.adapters.etcd.settings import CLIENT_PORT
 from raftmon.adapters.readiness import start_in_turn
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.disks.disk import NodeDisk

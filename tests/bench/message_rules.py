@@ -17,8 +17,9 @@ from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 
-from raftmon.adapters.etcd.adapter import CLIENT_PORT
 from raftmon.adapters.etcd.api import EtcdApi
+from raftmon.adapters.etcd.endpoint import Endpoint
+from raftmon.adapters.etcd.settings import CLIENT_PORT
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.options import ClusterOptions
@@ -84,7 +85,9 @@ def compare_snapshots(rounds: int, megabytes: int) -> None:
         cluster = stack.enter_context(Cluster(Topology.star(3, 1), adapter, folder, ClusterOptions()))
         leader_name = eventually(cluster.leader, "a leader", PATIENCE_S)
         behind = next(node for node in cluster.topology.node_names() if node != leader_name)
-        leader = stack.enter_context(contextlib.closing(EtcdApi(client_address(cluster, leader_name), PATIENCE_S)))
+        leader = stack.enter_context(
+            contextlib.closing(EtcdApi(Endpoint(client_address(cluster, leader_name)), PATIENCE_S))
+        )
         leader.put_many("large", "x" * 1_000_000, megabytes, at_once=1)
 
         for number in range(rounds):

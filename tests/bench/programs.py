@@ -109,9 +109,9 @@ def searched(server: str, seed: int, minutes: float, shrink: float, bugs: Collec
             "steps": len(one["program"]["steps"]),
             "kind": one["kind"],
             "known": one["known"],
-            "shown": [one["shown"], one["of"]],
+            "shown": [one["again"], one["of"]],
             # A new finding is kept, so that it can be checked. One that may be a security problem is not.
-            **({} if one["known"] or one["report_privately"] else {"seen": one["text"], "program": one["program"]}),
+            **({} if one["known"] or one["report_privately"] else {"seen": one["sentence"], "program": one["program"]}),
         }
         for one in result["found"]
     ]

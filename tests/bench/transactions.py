@@ -10,7 +10,7 @@ import random
 import resource
 import time
 
-from raftmon.driver.checkers.elle import ListAppend, RwRegister
+from raftmon.driver.checkers.elle.checker import ListAppend, RwRegister
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 

@@ -85,8 +85,7 @@ def test_nothing_imports_a_room_by_another_name_than_raftmon():
     pattern = re.compile(rf"^\s*(from|import) ({'|'.join(ROOMS)}|scripts)\b", re.MULTILINE)
     for room in (*ROOMS, "tests", "raftmon"):
         for file in (ROOT / room).rglob("*.py"):
-            old = ROOT / "tests" / "promises" / "programs" in file.parents  # on purpose
-            if old or not file.resolve().is_relative_to(ROOT / room) or not pattern.search(file.read_text()):
+            if not file.resolve().is_relative_to(ROOT / room) or not pattern.search(file.read_text()):
                 continue
             wrong += [f"{file}:{line}" for line, top in _imports(file) if top in (*ROOMS, "scripts")]
     assert wrong == []

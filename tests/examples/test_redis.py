@@ -13,7 +13,8 @@ from typing import Any
 
 import pytest
 
-from raftmon.adapters.contract import CHECKS, Context, run_contract
+from raftmon.adapters.contract import Context, run_contract
+from raftmon.adapters.contract.checks import CHECKS
 from raftmon.adapters.registry import system, with_server
 from raftmon.monitor.raft.codecs.table import codec_from
 from raftmon.setup.topology import Host, Topology

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.monitor.dry_run.evaluator import ReplayResult
 from raftmon.monitor.packets.view import PacketView
-from raftmon.monitor.rules.replay import ReplayResult, replay
+from raftmon.monitor.rules.replay import replay
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.monitor.rules.scripts import Scripts
 from raftmon.monitor.rules.verdict import Task
@@ -112,7 +113,7 @@ def test_the_sender_of_k1_is_killed_by_a_task_and_loses_its_packets() -> None:
     assert dropped(outcomes) == "..xx."
     assert not killed
     outcomes[3].verdict.task.run()
-    assert killed == [("n1", name)]
+    assert [act[:2] for act in killed] == [("n1", name)]
 
 
 def test_every_example_has_its_test() -> None:

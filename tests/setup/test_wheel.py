@@ -187,7 +187,7 @@ def test_the_wheel_holds_every_module_once_and_nothing_at_the_top_but_raftmon(bu
     (wheel,) = built.glob("*.whl")
     assert wheel.name == f"raftmon-{read_version()}-py3-none-any.whl"
     names = Counter(name for name in zipfile.ZipFile(wheel).namelist() if ".dist-info/" not in name)
-    assert {name.split("/")[0] for name in names} == {"raftmon", "raftmon-old-names.pth"}
+    assert {name.split("/")[0] for name in names} == {"raftmon"}
     assert max(names.values()) == 1
     assert not any(name.endswith((".so", ".c")) for name in names)
     here = {f"raftmon/{file.relative_to(ROOT)}" for room in ROOMS for file in (ROOT / room).rglob("*.py")}
@@ -207,23 +207,6 @@ def test_an_editable_install_has_a_plain_path_to_raftmon_alone(built: Path, tmp_
     (wheel,) = tmp_path.glob("*.whl")
     folder = Path(zipfile.ZipFile(wheel).read("raftmon-checkout.pth").decode().strip())
     assert [entry.resolve() for entry in folder.iterdir()] == [(built / "source" / "raftmon").resolve()]
-
-
-@pytest.mark.servers
-def test_a_plain_script_imports_by_old_names_and_other_programs_see_none(installed: Installed, tmp_path: Path):
-    program = """
-import importlib.util, sys
-assert not [name for name in sys.modules if name.startswith("raftmon")]
-assert importlib.util.find_spec("monitor") is None
-from monitor.api import drop
-from raftmon.rules import drop as today
-assert drop is today
-"""
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
-    command = [installed.bin / "python", "-c", program]
-    done = subprocess.run(command, cwd=tmp_path, env=kept, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout) == (0, ""), done.stderr
-    assert done.stderr == "raftmon: monitor.api is called raftmon.rules today (<string>, line 5)\n"
 
 
 @pytest.mark.servers

@@ -8,13 +8,13 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.packets.view import ICMP, ICMPV6, TCP, UDP, PacketView
 from raftmon.monitor.rules.actions.kinds import Call
 from raftmon.monitor.rules.api import corrupt, rewrite
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.engine import Chain, RuleEngine
 from raftmon.monitor.rules.language import with_items
-from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.rule import Rule, RuleSet
 from raftmon.monitor.rules.verdict import Verdict
 from raftmon.setup.topology import Link

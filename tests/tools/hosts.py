@@ -28,7 +28,8 @@ from pathlib import Path
 
 from raftmon.setup.binaries.sources import ARCHITECTURES, PINS
 from raftmon.setup.binaries.unpack import MIRROR_VARIABLE, archive, download_packages
-from raftmon.setup.install import PROXIES, Machine, SetupError, install_packages
+from raftmon.setup.host_packages import PROXIES, install_packages
+from raftmon.setup.install import Machine, SetupError
 from tests.support.manual_pages import split_first_test
 from tests.tools import virtual_machine
 

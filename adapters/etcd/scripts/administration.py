@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from raftmon.adapters.etcd.adapter import PEER_PORT
 from raftmon.adapters.etcd.model.accounts import READ, READWRITE, ROOT, WRITE
 from raftmon.adapters.etcd.scripts.session import PASSWORD, Session
 from raftmon.adapters.etcd.scripts.watching import Watching
+from raftmon.adapters.etcd.settings import PEER_PORT
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.setup.util.waiting import until
 

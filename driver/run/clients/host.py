@@ -24,7 +24,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.adapters.base import Client, Definite
+from raftmon.adapters.base import Client, Definite, open_client
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.histories.event_writer import EventWriter
@@ -34,7 +34,7 @@ from raftmon.driver.run.clients.stalls import StallDetector
 from raftmon.driver.run.clients.worker import ClientThread, StartSignal
 from raftmon.driver.workloads.registry import workload
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, RaftmonError
-from raftmon.setup.plugins.user_code import compatible_call, place_in_user_code, with_place
+from raftmon.setup.plugins.user_code import place_in_user_code, with_place
 from raftmon.setup.process.limits import uncollected
 from raftmon.setup.topology import Host
 from raftmon.setup.util.background import run_in_background
@@ -115,7 +115,7 @@ class _Host:
         work = workload(plan.workload, plan.parameters)
 
         def connect_to(node: Host, timeout_s: float = plan.op_timeout_s) -> Client:
-            return compatible_call(adapter.connect, node, timeout_s, topology=config.topology)
+            return open_client(adapter, node, timeout_s, config.topology)
 
         connect = {node.name: functools.partial(connect_to, node) for node in config.nodes}
         self.workers = [

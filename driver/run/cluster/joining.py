@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
-from raftmon.adapters.base import Adapter
+from raftmon.adapters.base import Adapter, open_client
 from raftmon.adapters.capabilities import LocalRead, OneNode
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.checkers.peers import connected_groups
@@ -20,7 +20,6 @@ from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.raft.database.contents import SENT_BY_LEADER
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError
-from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.waiting import attempt, until
 
@@ -77,7 +76,7 @@ class JoinWatch:
     def _write_marker(self) -> None:
         def write(*, may_search: bool) -> None:
             first = self._topology.nodes[0]
-            client = compatible_call(self._adapter.connect, first, self._timeout_s, topology=self._topology)
+            client = open_client(self._adapter, first, self._timeout_s, self._topology)
             with contextlib.closing(client):
                 # A search for the leader may end at any node that is a cluster of its own.
                 if isinstance(client, OneNode) and not may_search:

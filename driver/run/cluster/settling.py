@@ -6,10 +6,9 @@ import contextlib
 import itertools
 from functools import partial
 
-from raftmon.adapters.base import Client
+from raftmon.adapters.base import Client, open_client
 from raftmon.adapters.hooks import has_local_reads
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.util.waiting import attempt, until
 
 _MARKER_KEY = "raftmon-settle"
@@ -36,7 +35,7 @@ def await_settled(cluster: Cluster, patience_s: float, *, may_be_stale: bool = F
 
     def connect(node: str) -> contextlib.closing[Client]:
         host = topology.host(node)
-        return contextlib.closing(compatible_call(cluster.adapter.connect, host, timeout_s, topology=topology))
+        return contextlib.closing(open_client(cluster.adapter, host, timeout_s, topology))
 
     def write_marker() -> None:
         with connect(next(writers)) as client:

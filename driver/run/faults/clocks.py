@@ -21,7 +21,6 @@ from random import Random
 from raftmon.adapters.capabilities import NodeClock
 from raftmon.driver.run.cluster.first_act import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable
-from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.process.clocks import ClockError, ShiftedClocks, why_not_clocks
 from raftmon.setup.util.events import ClockShifted
 from raftmon.setup.util.mechanisms import Mechanism
@@ -101,9 +100,7 @@ class ClockFault(OnNodes):
                 self._log_shift(target, wall_ns, self._rate)
 
     def _log_shift(self, target: Target, offset_ns: int, rate: float) -> None:
-        """Record what is needed to read the times in the nodes' logs. A stand-in for ``Target`` has none."""
-        if not isinstance(getattr(target, "folder", None), RunFolder):
-            return
+        """Record what is needed to read the times in the nodes' logs."""
         event = ClockShifted(nodes=list(self._nodes), offset_ns=offset_ns, rate=rate)
         for node in self._nodes:
             for path in target.folder.node(node).glob("*.log"):

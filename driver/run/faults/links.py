@@ -155,8 +155,7 @@ class _RulesOnLinks:
 
     def _note_affected_links(self, target: Target, name: str) -> None:
         """One direction counts for both, because a packet that is stopped gets no reply."""
-        has_monitor = getattr(target, "monitor", None) is not None  # a user's stand-in for ``Target`` has none
-        hit_links = target.find_hit_links(name) if has_monitor else None
+        hit_links = target.find_hit_links(name) if target.monitor is not None else None
         if hit_links is None:  # no link is known to be unaffected
             self._unaffected_links.clear()
             return

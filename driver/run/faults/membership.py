@@ -181,8 +181,8 @@ class MemberChanges:
 
     def __init__(self, target: Target) -> None:
         self._target = target
-        self._unstarted: dict[str, set[str]] = getattr(target, "unstarted_members", {})  # a user's stand-in has none
-        self._roles: dict[str, str] = getattr(target, "member_roles", {})
+        self._unstarted: dict[str, set[str]] = target.unstarted_members
+        self._roles: dict[str, str] = target.member_roles
 
     def names(self, but: str = "") -> list[str]:
         """Return the names of the members, as reported by a node other than ``but``."""

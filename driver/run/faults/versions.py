@@ -24,7 +24,6 @@ from raftmon.driver.run.cluster.first_act import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.util.eventlog import EventLog
 from raftmon.setup.util.events import OperationCalled
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.waiting import until
@@ -105,8 +104,7 @@ class ApiFault(OnNodes):
                 self._done.append(call())
             finally:  # a call that timed out may have kept the nodes busy too
                 took_ns = time.monotonic_ns() - call_ns
-                if isinstance(log := getattr(target, "log", None), EventLog):  # a user's stand-in has none
-                    log.record(OperationCalled(fault=self.name, nodes=list(nodes), took_ns=took_ns))
+                target.log.record(OperationCalled(fault=self.name, nodes=list(nodes), took_ns=took_ns))
         except (RaftmonError, Unavailable, Definite, Indefinite) as error:
             self._refused.append(str(error))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import shutil
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +13,6 @@ import numpy as np
 
 from raftmon.adapters.registry import system_kind
 from raftmon.driver.analysis.account.reading import require_raft_of_run
-from raftmon.driver.analysis.results.statistics import Observation, observe
 from raftmon.driver.histories.outages import answer_times
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, TIMERS_OF_2021
@@ -23,6 +22,7 @@ from raftmon.driver.trials.matrix import Cell, Matrix
 from raftmon.driver.trials.single_run import RunRow, row_of, run_or_raise
 from raftmon.driver.trials.sweep import locate_sweep, open_sweep
 from raftmon.setup.binaries.servers import spec_of
+from raftmon.setup.errors import InputError
 
 _LONGEST_RUN_S = 25 * 3600.0  # clients may work for a day
 _SHORTEST_BIN_S = 0.5
@@ -53,7 +53,6 @@ class ComparedRun:
     system: str
     seed: str
     server: str = ""
-    observation: Observation
     row: RunRow
     course: Course
     warnings: Sequence[str] = ()
@@ -64,7 +63,7 @@ class ComparedRun:
             "experiment": self.experiment,
             "system": self.system,
             "seed": self.seed,
-            **asdict(self.observation),
+            "verdict": self.row.verdict,
             "longest_outage_ms": self.row.outage_ms,
             "longest_outage_at_least": self.row.outage_at_least,
             "leaders": len(self.course.leaders_s),
@@ -111,13 +110,15 @@ def observe_systems(
 def read_run(folder: RunFolder, system: str) -> ComparedRun:
     """Measure a run. Raises InputError if no fault was healed, or no message decoded."""
     results = folder.results()
+    if not any(fault["did"] and fault["stop_ns"] for fault in results["faults"]):
+        raise InputError(f"no fault was injected and healed in {folder.path}: nothing can be compared")
+
     config = folder.config
     return ComparedRun(
         experiment=_EXPERIMENT_OF_FAULT.get(config["faults"]) or config["faults"],
         system=system,
         seed=config["seed"],
         server=spec_of(config.get("server") or ""),
-        observation=observe(folder),
         row=row_of({**results, "path": str(folder.path)}),
         course=_read_course(folder),
         warnings=[*results.get("warnings", ()), *(f"disturbed: {why}" for why in results.get("disturbed", ()))],

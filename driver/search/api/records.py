@@ -90,6 +90,7 @@ class FoundProgram:
             "control": None if self.control is None else self.control.to_json(),
             "verdict": self.verdict,
         }
+        del record["text"], record["shown"]  # they are ``sentence`` and ``again``
         for optional in ("file", "report", "logs"):
             if record[optional] is None:
                 del record[optional]

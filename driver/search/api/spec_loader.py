@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.api_spec import ANY, Api, ApiObject, RequestKind
-from raftmon.adapters.base import Adapter, Client, Definite
+from raftmon.adapters.base import Adapter, Client, Definite, open_client
 from raftmon.adapters.capabilities import Inspect
 from raftmon.adapters.hooks import CRASH_OF_MOST, hooks
 from raftmon.adapters.registry import system, system_kind
@@ -19,7 +19,6 @@ from raftmon.driver.search.api.generator import FAULT_WEIGHTS
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.loader import load_module
 from raftmon.setup.plugins.registry import is_file
-from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.file_names import has_suffix
 
@@ -100,8 +99,7 @@ class RegistersApi(Api):
         return adapter.ready(host, topology, timeout_s)
 
     def _client(self, host: Host) -> Client:
-        client: Client = compatible_call(self.adapter.connect, host, _ASK_S, topology=self._topology)
-        return client
+        return open_client(self.adapter, host, _ASK_S, self._topology)
 
     def connect(self, host: Host, target: ApiObject) -> _RegisterClient:
         """Return a client of the adapter for the keys of ``target``."""

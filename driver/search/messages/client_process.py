@@ -17,11 +17,10 @@ from typing import Any
 
 import orjson
 
-from raftmon.adapters.base import Client, Definite
+from raftmon.adapters.base import Client, Definite, open_client
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.histories.operation import Outcome
-from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host, Topology
 
 _PATIENCE_S = 3600.0
@@ -37,9 +36,7 @@ def main() -> int:
     hooks(adapter).client_class()  # imports its library now
     nodes = [Host(**node) for node in setup["nodes"]]
     topology = Topology(tuple(nodes))
-    connect = {
-        node.name: partial(compatible_call, adapter.connect, node, _PATIENCE_S, topology=topology) for node in nodes
-    }
+    connect = {node.name: partial(open_client, adapter, node, _PATIENCE_S, topology) for node in nodes}
 
     for line in sys.stdin.buffer:
         request = orjson.loads(line)

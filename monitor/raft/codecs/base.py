@@ -206,7 +206,6 @@ class Codec:
     forge: Callable[[str, Mapping[str, int], bytes], bytes] | None = None
     forges: frozenset[str] = frozenset()
     forged_after: Callable[[str, bytes], bool] | None = None
-    # New fields go to the end: users' codecs may pass the others by position.
     stale_senders: bool = False
     variant: Variant | None = None
     answers_last: bool = False

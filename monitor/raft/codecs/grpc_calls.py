@@ -127,11 +127,6 @@ class GrpcCalls(Calls):
         self.methods: dict[int, str] = {}
         self._stream_headers: dict[tuple[int, bool], dict[str, str]] = {}  # by the stream, and whether of its request
 
-    @property
-    def encodings(self) -> dict[tuple[int, bool], str]:
-        """The ``grpc-encoding`` of each stream that states one, by its id and whether that of the request is meant."""
-        return {key: head["grpc-encoding"] for key, head in self._stream_headers.items() if "grpc-encoding" in head}
-
     def read(self, call: GrpcMessage, raw: bytes, channel: Channel, first: int, mark: int) -> None:
         """Decode a message and call ``emit(channel, …)``. Raises Malformed if it is not a message of the protocol."""
         raise NotImplementedError

@@ -7,8 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.contract import CHECKS, Broken, Context, run_contract
-from raftmon.adapters.contract.checks import dead_or_stopped_node_fails_in_time
+from raftmon.adapters.contract import Context, run_contract
+from raftmon.adapters.contract.checks import CHECKS, dead_or_stopped_node_fails_in_time
+from raftmon.adapters.contract.cluster import Broken
 from raftmon.adapters.contract.operations import OPERATION_CHECKS, acknowledged_writes_survive_a_restart
 from raftmon.adapters.memory.adapter import MemoryAdapter
 from raftmon.setup.topology import Topology

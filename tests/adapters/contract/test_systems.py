@@ -6,7 +6,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from raftmon.adapters.contract import CHECKS, Broken, Context, LoopbackCluster, run_contract
+from raftmon.adapters.contract import Context, ContractCluster, run_contract
+from raftmon.adapters.contract.checks import CHECKS
+from raftmon.adapters.contract.cluster import Broken
 from raftmon.adapters.contract.operations import (
     OPERATION_CHECKS,
     dead_or_stopped_node_fails_in_time,
@@ -54,7 +56,7 @@ ELSEWHERE = {"kafka": {member_leaves_and_joins}}
 def contract(adapter, folder):
     """Every check on one cluster. Operations on a node that does not answer are waited for: they get less time."""
     others = [check for check in CHECKS if check not in OUTAGES and check not in ELSEWHERE.get(adapter.name, ())]
-    with LoopbackCluster(adapter, 3, folder) as cluster:
+    with ContractCluster(adapter, 3, folder) as cluster:
         return run_contract(Context(cluster, adapter, 2.0), checks=others) + run_contract(
             Context(cluster, adapter, 1.0), checks=OUTAGES
         )
@@ -96,7 +98,7 @@ def test_a_broken_promise_names_a_node_that_ended_by_itself(tmp_path):
         raise Broken("no write")
 
     adapter = system(str(EXAMPLE))
-    with LoopbackCluster(adapter, 3, tmp_path) as cluster:
+    with ContractCluster(adapter, 3, tmp_path) as cluster:
         cluster.kill(cluster.topology.nodes[1])
         last = cluster.topology.nodes[2].address
         (server,) = (one for one in psutil.Process().children() if last in one.cmdline())
@@ -113,4 +115,4 @@ def test_a_new_system_takes_less_than_sixty_lines():
 
 def test_outside_the_sandbox_no_cluster_is_started(tmp_path):
     with pytest.raises(RaftmonError, match="inside the sandbox only"):
-        LoopbackCluster(system("etcd"), 1, tmp_path)
+        ContractCluster(system("etcd"), 1, tmp_path)

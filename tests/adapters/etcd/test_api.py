@@ -8,6 +8,7 @@ import pytest
 from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 
 from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused, Event, Watched
+from raftmon.adapters.etcd.endpoint import Endpoint
 
 
 class FakeEtcd(rpc_pb2_grpc.KVServicer, rpc_pb2_grpc.WatchServicer, rpc_pb2_grpc.AuthServicer):
@@ -57,7 +58,7 @@ def fake(tmp_path):
 
 
 def test_many_puts_are_all_waited_for(fake):
-    api = EtcdApi(fake.target)
+    api = EtcdApi(Endpoint(fake.target))
     for count in (1, 4, 5, 23):
         before = fake.revision
         assert api.put_many("k", "v", count, at_once=4) == before + count == fake.revision
@@ -67,7 +68,7 @@ def test_many_puts_are_all_waited_for(fake):
 
 
 def test_watches_of_one_stream_are_told_apart(fake):
-    api = EtcdApi(fake.target)
+    api = EtcdApi(Endpoint(fake.target))
     stream = api.watches("k", 3)
     seen = [next(stream) for _ in range(6)]
     event = Event("put", "k", "v", 7)
@@ -83,7 +84,7 @@ def test_watches_of_one_stream_are_told_apart(fake):
 
 
 def test_who_logs_in_writes_by_that_name(fake):
-    api = EtcdApi(fake.target)
+    api = EtcdApi(Endpoint(fake.target))
     api.put("k", "v")
     api.log_in("ann", "secret")
     api.put("k", "v")

@@ -8,9 +8,10 @@ import pytest
 
 from raftmon.adapters.base import Definite
 from raftmon.adapters.etcd import http as etcd_http
-from raftmon.adapters.etcd.adapter import CLIENT_PORT, EtcdAdapter
+from raftmon.adapters.etcd.adapter import EtcdAdapter
 from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.network import EtcdNetwork
+from raftmon.adapters.etcd.settings import CLIENT_PORT
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.setup.errors import InputError

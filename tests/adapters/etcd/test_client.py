@@ -10,6 +10,7 @@ from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.contract.checks import TcpRelay
 from raftmon.adapters.etcd.client import EtcdClient
+from raftmon.adapters.etcd.endpoint import Endpoint
 
 
 class FakeEtcd(rpc_pb2_grpc.KVServicer):
@@ -63,7 +64,7 @@ def relay(etcd, tmp_path):
 
 @pytest.fixture
 def client(relay):
-    client = EtcdClient(f"unix:{relay.path}", 5.0)
+    client = EtcdClient(Endpoint(f"unix:{relay.path}"), 5.0)
     assert client.read("warm-up") is None
     yield client
     client.close()
@@ -87,7 +88,7 @@ def test_a_write_whose_answer_is_lost_is_unknown_and_was_sent_exactly_once(etcd,
 
 @pytest.mark.parametrize("f", WRITES)
 def test_a_write_without_an_answer_in_time_is_unknown_and_was_sent_exactly_once(etcd, relay, f):
-    client = EtcdClient(f"unix:{relay.path}", 0.3)
+    client = EtcdClient(Endpoint(f"unix:{relay.path}"), 0.3)
     over = threading.Event()
     etcd.before_answer = lambda context: over.wait(30)
     with pytest.raises(Indefinite, match="DEADLINE_EXCEEDED"):
@@ -123,14 +124,14 @@ def test_a_read_whose_answer_is_lost_failed_and_was_sent_exactly_once(etcd, rela
 
 @pytest.mark.parametrize("call", [*WRITES.values(), lambda client: client.read("k")])
 def test_where_nobody_listens_nothing_happened(tmp_path, call):
-    client = EtcdClient(f"unix:{tmp_path}/nobody.sock", 5.0)
+    client = EtcdClient(Endpoint(f"unix:{tmp_path}/nobody.sock"), 5.0)
     with pytest.raises(Definite, match="failed to connect"):
         call(client)
 
 
 def test_a_client_finds_a_node_that_came_back_without_being_told(etcd, tmp_path):
     path = str(tmp_path / "late.sock")
-    client = EtcdClient(f"unix:{path}", 5.0)
+    client = EtcdClient(Endpoint(f"unix:{path}"), 5.0)
     with pytest.raises(Definite):
         client.read("k")
     with TcpRelay(path, etcd.path) as relay:
@@ -146,7 +147,7 @@ def test_a_client_finds_a_node_that_came_back_without_being_told(etcd, tmp_path)
 
 
 def test_two_clients_of_a_node_never_share_a_connection(relay, client):
-    other = EtcdClient(f"unix:{relay.path}", 5.0)
+    other = EtcdClient(Endpoint(f"unix:{relay.path}"), 5.0)
     other.read("k")
     assert relay.connections == 2
     other.close()
@@ -166,7 +167,7 @@ def test_what_the_server_says_is_judged_by_the_table(etcd, client):
 def test_reads_are_linearizable_unless_asked_otherwise(etcd, client):
     client.read("k")
     assert etcd.requests[-1].serializable is False
-    careless = EtcdClient(f"unix:{etcd.path}", 5.0, serializable=True)
+    careless = EtcdClient(Endpoint(f"unix:{etcd.path}"), 5.0, serializable=True)
     careless.read("k")
     assert etcd.requests[-1].serializable is True
     careless.close()

@@ -113,10 +113,3 @@ def test_a_refused_operation_is_not_repeated_and_the_next_one_logs_in(member, op
             operate(client)
         assert member.requests == 1
         operate(client)
-
-
-def test_a_login_of_an_earlier_release_still_works(member):
-    login = http.EtcdLogin(member.endpoint.target, "root:secret")
-    with contextlib.closing(EtcdClient(member.endpoint.target, 30.0, login=login)) as client:
-        client.write("k", 1)
-    assert member.logins == 1

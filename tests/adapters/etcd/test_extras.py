@@ -23,12 +23,13 @@ from raftmon.adapters.capabilities import (
 from raftmon.adapters.etcd import client as etcd_client
 from raftmon.adapters.etcd.api import range_end
 from raftmon.adapters.etcd.client import EtcdClient
+from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.driver.workloads.registry import check_client, workload
 
 
 @pytest.fixture
 def client():
-    made = EtcdClient("127.0.0.1:1", 0.1)
+    made = EtcdClient(Endpoint("127.0.0.1:1"), 0.1)
     yield made
     made.close()
 

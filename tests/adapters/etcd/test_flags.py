@@ -5,7 +5,8 @@ import sys
 import pytest
 
 from raftmon.adapters.etcd import flags as etcd
-from raftmon.adapters.etcd.adapter import EtcdAdapter, translate_flags, version_numbers
+from raftmon.adapters.etcd.adapter import EtcdAdapter
+from raftmon.adapters.etcd.flags import translate_flags, version_numbers
 from raftmon.adapters.registry import with_server
 from raftmon.setup.topology import Topology
 

@@ -8,6 +8,7 @@ import pytest
 from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 
 from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused
+from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.plain_grpc import PlainChannel
 
 REFUSAL = "etcdserver: 100 % of the keys are \N{LATIN SMALL LETTER A WITH DIAERESIS}"
@@ -39,7 +40,7 @@ def store():
     store = FakeStore()
     store.server = grpc.server(futures.ThreadPoolExecutor(4))
     rpc_pb2_grpc.add_KVServicer_to_server(store, store.server)
-    store.api = EtcdApi(f"127.0.0.1:{store.server.add_insecure_port('127.0.0.1:0')}", 60.0, PlainChannel)
+    store.api = EtcdApi(Endpoint(f"127.0.0.1:{store.server.add_insecure_port('127.0.0.1:0')}"), 60.0, PlainChannel)
     store.server.start()
     yield store
     store.released.set()

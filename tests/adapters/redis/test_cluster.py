@@ -13,7 +13,7 @@ from redis.crc import key_slot
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Inspect, MoveLeader, Transactions
-from raftmon.adapters.contract import LoopbackCluster
+from raftmon.adapters.contract import ContractCluster
 from raftmon.adapters.redis import client as redis_client
 from raftmon.adapters.redis.client import ClusterClient
 from raftmon.adapters.redis.cluster import ClusterServer, first_servers
@@ -167,7 +167,7 @@ def test_a_cluster_keeps_the_contract(tmp_path) -> None:
 def test_clients_follow_a_slot_that_moves_and_a_failover_by_command(tmp_path) -> None:
     adapter = system("redis", {"server": str(resolve("redis").path), "mode": "cluster"})
     with (
-        LoopbackCluster(adapter, 3, tmp_path) as cluster,
+        ContractCluster(adapter, 3, tmp_path) as cluster,
         closing(adapter.connect(cluster.topology.nodes[2], 5.0)) as client,
     ):
         nodes = {node.name: node for node in cluster.topology.nodes}

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from raftmon.driver.checkers.base import Valid, combine
-from raftmon.driver.checkers.elle import RwRegister
+from raftmon.driver.checkers.elle.checker import RwRegister
 from raftmon.driver.checkers.initial_values import starting_at
 from raftmon.driver.checkers.selection import checkers_for_history, chosen_checkers
 from raftmon.driver.checkers.supported_operations import explaining

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 import sys
 from multiprocessing.connection import Connection
 
@@ -152,3 +153,18 @@ def test_a_checker_is_stopped_within_a_twentieth_of_its_limit(monkeypatch):
 )
 def test_results_combine(words, verdict):
     assert combine(Result(valid, name, "") for name, valid in words) is verdict
+
+
+class EndingHelper:
+    """Starts a program, and ends it with SIGTERM, as the pools of multiprocessing do."""
+
+    name = "helped"
+
+    def check(self, history):
+        program = subprocess.Popen(["sleep", "60"])
+        program.terminate()
+        return Result(Valid.YES if program.wait() != 0 else Valid.UNKNOWN, self.name, "")
+
+
+def test_a_checker_can_end_its_own_processes():
+    assert check_safely(EndingHelper(), History([]), timeout_s=30).valid is Valid.YES

@@ -8,7 +8,7 @@ from scapy.layers.inet import IP, TCP
 from scapy.utils import wrpcap
 
 from raftmon.driver.cli import main
-from tests.promises.kept import unpacked
+from tests.stored.samples import unpacked
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ import pytest
 from raftmon.driver.cli import main
 from tests.driver.analysis.messages.recordings import acknowledge, announce, append, record
 from tests.monitor.raft.wire import message
-from tests.promises.kept import unpacked
+from tests.stored.samples import unpacked
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import COMMANDS
 from tests.driver.analysis.messages.recordings import record
 from tests.monitor.raft.wire import message, put
-from tests.promises.kept import unpacked
+from tests.stored.samples import unpacked
 from tests.support.command_line import command_line
 from tests.support.terminal import Terminal, on_terminal
 

@@ -7,7 +7,7 @@ import sys
 import psutil
 import pytest
 
-from tests.promises.kept import unpacked
+from tests.stored.samples import unpacked
 from tests.support.command_line import command_line, raftmon
 from tests.support.terminal import CTRL_C, Terminal, on_terminal
 

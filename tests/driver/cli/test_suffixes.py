@@ -10,7 +10,15 @@ from raftmon.driver.run.replay import code_of
 from raftmon.driver.workloads.registry import workload_kind
 from raftmon.monitor.rules.sources import is_python, split_window
 
-OLD_PROGRAMS = Path(__file__).parents[2] / "promises" / "programs"
+WORKLOAD = """
+class Mine:
+    'One register that all share.'
+    name = "mine"
+    needs = ()
+    def parameters(self): ...
+    def slot(self, slot, slots, random): ...
+    def perform(self, client, call): ...
+"""
 
 
 def test_a_described_system(tmp_path):
@@ -27,6 +35,7 @@ def test_rules_with_a_window():
 
 
 def test_python_code_loads_and_needs_trust_in_a_replay(tmp_path):
-    workload = str(shutil.copy(OLD_PROGRAMS / "1aaecc3" / "log_workload.py", tmp_path / "LOG.PY"))
+    workload = str(tmp_path / "LOG.PY")
+    Path(workload).write_text(WORKLOAD)
     assert workload_kind(workload).summary
     assert code_of(RunConfig(workload=workload, faults="F.PY@1s..2s")) == [workload, "F.PY"]

@@ -111,8 +111,8 @@ def test_commits_on_two_branches_are_refused_with_the_one_they_were_made_from(so
     [
         ("main~3", [], 1),  # has it, as the new commits do
         ("main", [], 0),
-        ("main~3", ["--mended"], 0),
-        ("main", ["--mended"], 1),
+        ("main~3", ["--fixed"], 0),
+        ("main", ["--fixed"], 1),
         ("side~2", [], 125),  # cannot be built
         ("main", ["--attempts", "0"], 128),
         ("main", ["--no-such-option"], 128),

@@ -10,7 +10,7 @@ from raftmon.driver.run.cluster import disk_space
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord
 from raftmon.driver.storage.run_folder import RunFolder
-from tests.promises.kept import unpacked
+from tests.stored.samples import unpacked
 
 
 @pytest.mark.parametrize(

@@ -12,10 +12,10 @@ from raftmon.driver.run import finish, interruption
 from raftmon.driver.run.interruption import Interruption
 from raftmon.driver.storage.run_folder import CONFIG, FACTS, RESULTS, RunFolder
 from raftmon.setup.util.eventlog import open_event_log
-from tests.promises.kept import unpacked
+from tests.stored.samples import unpacked
 
 pytestmark = pytest.mark.slow
-FORMAT_1 = Path(__file__).parents[2] / "promises" / "formats" / "facts-1.json"
+FORMAT_1 = Path(__file__).parents[2] / "stored" / "formats" / "facts-1.json"
 
 
 @pytest.fixture

@@ -42,7 +42,7 @@ def test_a_comparison_goes_on_where_it_was_interrupted(
         return RunRow(verdict="valid", path=f"{store}/{len(begun)}")
 
     def read_run(folder, system):
-        return replace(RUN, system=system, observation=replace(RUN.observation, term_jump=int(folder.path.name)))
+        return replace(RUN, system=system, row=replace(RUN.row, unsent=int(folder.path.name)))
 
     monkeypatch.setattr(side_by_side, "run_or_raise", run)
     monkeypatch.setattr(side_by_side, "read_run", read_run)
@@ -52,7 +52,7 @@ def test_a_comparison_goes_on_where_it_was_interrupted(
     assert main([*asked, "--resume", *options]) == 0
     assert begun == [("memory", "1"), ("nothing", "1"), ("memory", "2"), ("memory", "2"), ("nothing", "2")]
     found = json.loads(capsys.readouterr().out)
-    assert {name: [one["term_jump"] for one in rows] for name, rows in found.items()} == {
+    assert {name: [one["unsent"] for one in rows] for name, rows in found.items()} == {
         "memory": [1, 4],
         "nothing": [2, 5],
     }

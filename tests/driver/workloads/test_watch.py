@@ -4,7 +4,6 @@ import pytest
 
 from raftmon.adapters.base import Definite
 from raftmon.checkers import History, Operation, Outcome, Valid, checkers_for
-from raftmon.driver.workloads.base import Call
 from raftmon.driver.workloads.deliveries import run_watch_session, watch_call
 
 RESPONSE = {"revision": 2, "events": [{"type": "put", "key": "k1", "value": 1, "revision": 2}]}
@@ -13,19 +12,9 @@ RESPONSE = {"revision": 2, "events": [{"type": "put", "key": "k1", "value": 1, "
 class Client:
     revision = 2
 
-    def watch_responses(self, prefix, from_revision, duration_s):
-        assert (prefix, from_revision, duration_s) == ("k", 1, 0.5)
-        yield RESPONSE
-
-
-class Pausing(Client):
     def watch_responses(self, prefix, from_revision, duration_s, *, pause_s=0.0):
+        assert (prefix, from_revision, duration_s) == ("k", 1, 0.5)
         yield {**RESPONSE, "pause_s": pause_s}
-
-
-@pytest.mark.parametrize("call", [watch_call(1), watch_call(1, 0.02)])
-def test_a_client_whose_watch_knows_no_pause_is_watched_all_the_same(call: Call):
-    assert run_watch_session(Client(), call, 0.5).value == [RESPONSE]
 
 
 def test_watches_whose_events_have_no_type_are_judged():
@@ -42,15 +31,15 @@ def test_watches_whose_events_have_no_type_are_judged():
     assert result.valid is Valid.YES, result.sentence
 
 
-def test_a_client_whose_watch_knows_pauses_is_told_them():
-    assert run_watch_session(Pausing(), watch_call(1, 0.02), 0.5).value == [{**RESPONSE, "pause_s": 0.02}]
+def test_a_slow_watch_gives_the_client_its_pause():
+    assert run_watch_session(Client(), watch_call(1, 0.02), 0.5).value == [{**RESPONSE, "pause_s": 0.02}]
 
 
 class Refusing:
     def __init__(self, refusal):
         self.refusal = refusal
 
-    def watch_responses(self, prefix, from_revision, duration_s):
+    def watch_responses(self, prefix, from_revision, duration_s, *, pause_s=0.0):
         if from_revision <= 20:
             raise self.refusal
         yield RESPONSE

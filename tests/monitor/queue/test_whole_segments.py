@@ -4,9 +4,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.packets.view import ACK, FIN, PSH, PacketView, transport_sum_is_valid
 from raftmon.monitor.queue.whole_segments import cut_segment
-from raftmon.monitor.rules.replay import craft
 from tests.monitor.queue import simulated_loop
 from tests.monitor.queue.bench import PEER, REPLY, Bench, Packet
 from tests.monitor.queue.simulated_loop import MS, SimulatedLoop

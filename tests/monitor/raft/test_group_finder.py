@@ -407,3 +407,20 @@ def test_the_own_transport_of_hashicorp_raft_may_have_a_port_per_group(tmp_path)
 def test_a_wrong_setting_is_refused_with_examples(setting):
     with pytest.raises(InputError, match='"field range_id"'):
         raft_by_names(group=setting)
+
+
+@pytest.mark.parametrize(
+    ("route", "settings"),
+    [
+        pytest.param(lambda node: {"fields": {"cluster_member": node}}, {}, id="field"),
+        pytest.param(lambda node: {"header": f"\r\nX-Cluster-Node: {node}"}, {}, id="header"),
+        pytest.param(lambda node: {"fields": {"region": node}}, {"fields": {"region": "ignore"}}, id="ignored field"),
+    ],
+)
+def test_one_group_whose_requests_name_their_receiver_is_valid(tmp_path, route, settings):
+    network = Network(tmp_path, lambda _sender, receiver, _group, _call: route(f"n{receiver}"), **settings)
+    group = Group(network, 0)
+    group.elect(1)
+    group.append("a write")
+    result, _ = network.judge()
+    assert result.valid is Valid.YES, result.sentence

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.rules.engine import Chain, RuleEngine
 from raftmon.monitor.rules.language import with_items
-from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.rule import Rule, RuleSet
 from raftmon.monitor.rules.verdict import Verdict
 from raftmon.setup.topology import Link

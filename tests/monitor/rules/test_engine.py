@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.packets.view import SYN
 from raftmon.monitor.rules.language import ruleset_from_items, with_items
-from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.rule import RuleSet, Tallies
 from raftmon.monitor.rules.verdict import ACCEPT
 from tests.monitor.rules.chains import MS, NAMES, PACKET, THERE, chain_with, delays_ms, engine_with, pattern

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftmon.monitor.rules.replay import craft
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.monitor.rules.verdict import ACCEPT, Copy, Verdict
 from tests.monitor.rules.chains import MS, NAMES, PACKET, THERE, chain_with, delays_ms, engine_with

@@ -4,11 +4,11 @@ import random
 
 import pytest
 
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.packets.view import ICMP, TCP, UDP
 from raftmon.monitor.rules.actions.kinds import Call, Delay
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.language import ruleset_from_items
-from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.rule import Rule
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.rules.chains import MS, NAMES, THERE, engine_with

@@ -9,6 +9,7 @@ import pytest
 
 from raftmon.adapters.etcd.editing.skimmer import Skimmer
 from raftmon.adapters.etcd.editing.streams import LinkStreams
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.message_rules.interest import RuleInterest
 from raftmon.monitor.message_rules.reach import Reach
 from raftmon.monitor.packets.view import ACK, PSH, RST, SYN, PacketView
@@ -16,7 +17,6 @@ from raftmon.monitor.rules.actions.decision import Decision
 from raftmon.monitor.rules.actions.kinds import Action
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.language import with_items
-from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.rule import Rule, RuleGate, RuleSet
 from raftmon.monitor.rules.verdict import ACCEPT
 from raftmon.setup.topology import Link

@@ -6,11 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.monitor.dry_run.samples import Sample, craft, parse_packet
 from raftmon.monitor.packets.view import PSH, PacketView
 from raftmon.monitor.recorder.message_sink import MessageSink
 from raftmon.monitor.recorder.pipe import RecordedPacket
-from raftmon.monitor.rules.replay import Sample, craft, parse_packet, replay
+from raftmon.monitor.rules.replay import replay
 from raftmon.monitor.rules.rule import RuleSet
+from raftmon.rules import drop
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 from tests.monitor.raft.wire import Wire, append_entries, chunk, entry
@@ -97,3 +99,20 @@ def test_a_line_continues_its_flow_unless_it_repeats_a_packet():
     numbers = [PacketView(result.sample.data).seq for result in replay("accept", lines)]
 
     assert numbers == [1000, 1002, 1000, 1000, 1002, 1005]
+
+
+def test_a_repeated_line_is_a_retransmission():
+    seen = set()
+
+    def packet(view):
+        is_first = (view.flow, view.seq) not in seen
+        seen.add((view.flow, view.seq))
+        return drop() if is_first else None
+
+    line = 'n1->n2 tcp 40000->2380 psh ack "hi"'
+    assert [result.dropped for result in replay(packet, [line, f"200ms {line}"])] == [True, False]
+
+
+def test_equal_packets_get_their_full_delay():
+    lines = [f"{ms}ms n1->n2 bytes 200" for ms in (0, 10, 100)]
+    assert [result.delays_ms for result in replay("payload > 100 delay 50ms", lines)] == [(50.0,)] * 3

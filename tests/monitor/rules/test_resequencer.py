@@ -2,11 +2,11 @@
 
 import pytest
 
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN, UDP, PacketView
 from raftmon.monitor.raft.treatment import BEHIND_GAP
 from raftmon.monitor.rules import resequencer as resequencer_module
 from raftmon.monitor.rules.actions.decision import Decision
-from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.resequencer import GapCounters, Resequencer
 from raftmon.monitor.rules.verdict import ACCEPT
 from raftmon.monitor.splice.segments import MASK, OutgoingSegment, build, parse, sack_option, stamp_option

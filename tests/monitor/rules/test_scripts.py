@@ -10,13 +10,14 @@ from typing import Any
 
 import pytest
 
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.rules.actions.kinds import MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import parse_match, ruleset_from_items
-from raftmon.monitor.rules.replay import craft, replay
+from raftmon.monitor.rules.replay import replay
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.scripts import Scripts
@@ -292,7 +293,7 @@ def test_an_added_rule_has_the_context_of_the_run_and_its_own_options():
             pass
 
     kills = []
-    scripts = Scripts([], names=NAMES, kill=lambda node, rule: kills.append((node, rule)))
+    scripts = Scripts([], names=NAMES, kill=lambda node, rule, _peers: kills.append((node, rule)))
 
     added = scripts.load_other(RuleSource.of(Killer), {"victim": "1"})
 

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.packets.view import UDP
 from raftmon.monitor.rules.actions.kinds import Accept, Call, Delay, Drop, Forge, Kill
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.language import parse_rule, ruleset_from_items, with_items
-from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.rule import Footprint, Rule, RuleSet, Tallies
 from raftmon.monitor.rules.verdict import DROP
 from raftmon.monitor.stored_counters import RuleOwner

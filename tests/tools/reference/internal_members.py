@@ -1,14 +1,10 @@
-"""The members of public classes that the reference leaves out, because only raftmon itself has a use for them.
-
-They stay compatible like all other members (tests/promises).
-"""
+"""The members of public classes that the reference leaves out, because only raftmon itself has a use for them."""
 
 INTERNAL_MEMBERS = {
     # raftmon.codecs
     "Codec": "takes_rules can_forge speaks",
     "CodecTap": "rule_unit",
     "FramedTap": "data hole end",
-    "GrpcCalls": "encodings",
     # raftmon.faults
     "FaultKind": "asks_for_leader why_not unavailable check made",
     "FaultOption": "value check",

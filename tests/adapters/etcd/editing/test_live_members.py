@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused
+from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.testing import eventually
 from tests.support.command_line import raftmon
 
@@ -13,7 +14,7 @@ ENTRIES_KEPT = 5000  # by a leader for slow followers, after it has taken a snap
 
 
 def connect(cluster, node: str) -> EtcdApi:
-    return EtcdApi(f"{cluster.inner.topology.host(node).address}:2379", PATIENCE_S)
+    return EtcdApi(Endpoint(f"{cluster.inner.topology.host(node).address}:2379"), PATIENCE_S)
 
 
 def has_key(api: EtcdApi, key: str) -> bool:

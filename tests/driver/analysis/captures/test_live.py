@@ -1,4 +1,4 @@
-"""``raftmon monitor --clients``: what the clients of live servers see, judged every few seconds."""
+"""``raftmon monitor --client-ports``: what the clients of live servers see, judged every few seconds."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def monitor(tmp_path):
             log = tmp_path / "log"
             with log.open("w") as output:
                 process = subprocess.Popen(
-                    command_line("monitor", "--clients", *options), stdout=output, stderr=subprocess.STDOUT
+                    command_line("monitor", "--client-ports", *options), stdout=output, stderr=subprocess.STDOUT
                 )
             stack.callback(process.kill)
             eventually(lambda: "Ctrl-C ends it" in log.read_text(), "the start")
@@ -133,10 +133,10 @@ def test_silence_and_encrypted_connections_are_explained(monitor, tmp_path):
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        ((), "needs --queue N and the nodes, or --clients"),
-        (("--clients", "70000"), "from 1 to 65535"),
-        (("--clients", "--queue", "5"), "needs no queue"),
-        (("--queue", "5", "--closed"), "need --clients"),
+        ((), "needs --queue N and the nodes, or --client-ports"),
+        (("--client-ports", "70000"), "from 1 to 65535"),
+        (("--client-ports", "--queue", "5"), "needs no queue"),
+        (("--queue", "5", "--closed"), "need --client-ports"),
     ],
 )
 def test_options_that_do_not_fit(options, said):
@@ -146,5 +146,5 @@ def test_options_that_do_not_fit(options, said):
 
 @pytest.mark.net
 def test_an_interface_that_does_not_exist():
-    done = raftmon("monitor", "--clients", "--interface", "eth99")
+    done = raftmon("monitor", "--client-ports", "--interface", "eth99")
     assert (done.returncode, "eth99" in done.stderr) == (64, True), done.stderr

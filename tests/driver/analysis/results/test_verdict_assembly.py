@@ -14,7 +14,7 @@ from raftmon.driver.checkers.base import Valid
 from raftmon.driver.storage.run_folder import find_run
 
 TESTS = Path(__file__).parents[3]
-RUN = TESTS / "promises" / "released" / "68d00a8" / "runs.tar.xz"
+RUN = TESTS / "stored" / "released" / "68d00a8" / "runs.tar.xz"
 TWO_HOLDERS = TESTS / "driver" / "analysis" / "applications" / "format-1" / APPLICATIONS
 
 

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from raftmon.driver.checkers.elle import ListAppend, RwRegister
+from raftmon.driver.checkers.elle.checker import ListAppend, RwRegister
 from raftmon.driver.histories.history import History
 from tests.driver.checkers.elle.brute_force import random_history, serializable, snapshot
 from tests.driver.checkers.thoroughness import TIMES

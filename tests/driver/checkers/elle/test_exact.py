@@ -5,8 +5,7 @@ import random
 
 import pytest
 
-from raftmon.driver.checkers.elle import RwRegister
-from raftmon.driver.checkers.elle.checker import decide
+from raftmon.driver.checkers.elle.checker import RwRegister, decide
 from tests.driver.checkers.making import INFO, history, op
 
 

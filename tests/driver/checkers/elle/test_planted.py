@@ -5,7 +5,7 @@ import random
 import pytest
 
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.checkers.elle import ListAppend, RwRegister
+from raftmon.driver.checkers.elle.checker import ListAppend, RwRegister
 from raftmon.driver.histories.operation import Operation
 from tests.driver.checkers.making import FAIL, INFO, found, history, op
 from tests.driver.checkers.scenarios.transactions import LISTS, REGISTERS, txn

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from raftmon.driver.run.cluster.leadership import WIRE, LeaderSeen
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.message_rules.reach import Reach
 from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.disks.pages import CutShare
@@ -132,11 +133,22 @@ class FakeApplication:
         self._target.start(self.host)
 
 
+class FakeLog(list):
+    """What was done to a target, as texts. The events that a fault records are in ``events``."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.events = []
+
+    def record(self, event) -> None:
+        self.events.append(event)
+
+
 class FakeTarget:
     def __init__(self, nodes: int = 3, leader: str | None = "n1") -> None:
         self.topology = Topology.star(nodes)
         self.rules: dict[str, list[str]] = {}
-        self.log: list[str] = []
+        self.log = FakeLog()
         self.other_data: list[str] = []
         self.application_hosts = ("c1",)
         self.applications = [FakeApplication(self)]
@@ -147,7 +159,7 @@ class FakeTarget:
         """Nodes that live and do not serve."""
         self.leads = leader
         self.joined: list[str] = []
-        self.folder: Path | None = None
+        self.folder: RunFolder | None = None
         self.adapter: Any = None
         self.fires: list[dict[str, Any]] = []
         self.disks: dict[str, FakeDisk] = {}
@@ -155,11 +167,14 @@ class FakeTarget:
         self.counts = (7, 5)
         self.still: set[str] = set()
         self.programs: dict[str, str] = {}
+        self.monitor = None
+        self.unstarted_members: dict[str, set[str]] = {}
+        self.member_roles: dict[str, str] = {}
 
     def with_system(self, folder: Path, spares: int = 1) -> FakeSystem:
         """Let the cluster have members that can change, a spare host, and a log of 5000 bytes a node."""
         self.topology = self.topology.with_spares(spares)
-        self.folder = folder
+        self.folder = RunFolder(folder)
         self.adapter = FakeSystem(self.topology)
         self.adapter.log = self.log
         for node in self.topology.nodes:
@@ -222,7 +237,7 @@ class FakeTarget:
 
     def log_folder(self, node: str) -> Path:
         assert self.folder is not None
-        return self.folder / node
+        return self.folder.path / node
 
     def begin_clock(self, at_ns: int) -> None: ...
 

@@ -1,10 +1,13 @@
 """Faults of clocks on programs of our own, and on real etcd, which says itself what time it is."""
 
+import os
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -56,6 +59,7 @@ def program() -> Iterator[Program]:
 
 def target_of(program: Program, adapter: object = None) -> FakeTarget:
     target = FakeTarget()
+    target.folder = SimpleNamespace(node=lambda name: Path(os.devnull))  # the program has no log
     target.adapter = adapter
     target.pids = {"n1": [program.child.pid]}
     return target

@@ -6,7 +6,7 @@ import pytest
 
 from raftmon.adapters.capabilities import Members
 from raftmon.adapters.etcd import http as etcd_http
-from raftmon.adapters.etcd.adapter import CLIENT_PORT
+from raftmon.adapters.etcd.settings import CLIENT_PORT
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 

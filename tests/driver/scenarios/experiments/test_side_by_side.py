@@ -10,7 +10,6 @@ from xml.etree import ElementTree
 
 import pytest
 
-from raftmon.driver.analysis.results.statistics import Observation
 from raftmon.driver.cli import compare, main
 from raftmon.driver.scenarios.experiments.reckon import COMPARED
 from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, Course, read_run
@@ -23,7 +22,6 @@ RUN = ComparedRun(
     experiment="a<->b",
     system="etcd",
     seed="1",
-    observation=Observation("valid", 0.0, 0.0, 1, 0, 0),
     row=RunRow(verdict="valid", outage_ms=1500.0),
     course=Course(duration_s=30, answers_per_s=[100, 0, 40], faults_s=[(10, 15), (20, 25)], leaders_s=[15]),
 )
@@ -51,8 +49,8 @@ def test_each_option_has_an_effect_or_a_warning(tmp_path, monkeypatch, capsys):
 
     output = capsys.readouterr()
     assert "--cut has no effect without --scenarios" in output.err
-    rounds = [(each["seed"], each["experiment"], len(each["experiments"])) for each in json.loads(output.out)["etcd"]]
-    assert rounds == [("1", "partial-partition", 3), ("2", "partial-partition", 3)]
+    printed = [(row["seed"], row["experiment"]) for row in json.loads(output.out)["etcd"]]
+    assert printed == [(seed, name) for seed in "12" for name in COMPARED]
     assert [row["longest_outage_ms"] for row in csv.DictReader(Path("a.csv").read_text().split())] == ["1500.0"] * 6
     assert "leader failure" in Path("a.svg").read_text()
 

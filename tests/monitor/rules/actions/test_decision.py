@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.treatment import RuleEffect, parse_treatment
 from raftmon.monitor.rules.actions.decision import Decision, Order
 from raftmon.monitor.rules.actions.kinds import Call
 from raftmon.monitor.rules.conditions import ALWAYS
-from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.rule import Rule
 from raftmon.monitor.rules.verdict import Copy, Task, Verdict
 from raftmon.setup.topology import Link

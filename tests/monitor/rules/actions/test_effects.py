@@ -11,11 +11,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.packets.view import TCP, UDP, PacketView, transport_sum_is_valid
 from raftmon.monitor.rules.actions import kinds
 from raftmon.monitor.rules.actions.decision import ActionContext, Decision, Order
 from raftmon.monitor.rules.actions.effects import TokenBucket, bind, check_node, draw_delay_ns
-from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.verdict import Copy, Verdict
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link

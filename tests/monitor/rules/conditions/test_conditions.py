@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from raftmon.monitor.dry_run.samples import craft, parse_packet
 from raftmon.monitor.packets.view import ICMP, UDP, PacketView
 from raftmon.monitor.rules.conditions import ALWAYS, NEVER, Age, AllOf, Not, Port, ProtocolIs, both, either, negate
 from raftmon.monitor.rules.conditions.connections import ConnectionTable
 from raftmon.monitor.rules.language import parse_match
-from raftmon.monitor.rules.replay import craft, parse_packet
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 

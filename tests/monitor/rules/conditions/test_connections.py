@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.packets.view import ACK, RST, SYN, UDP, PacketView
 from raftmon.monitor.rules.conditions.connections import ConnectionTable
-from raftmon.monitor.rules.replay import craft
 from raftmon.setup.topology import Link
 
 HERE = Link("n1", "n2")

@@ -1,0 +1,102 @@
+"""What earlier releases stored opens whole, with the verdicts that it had."""
+
+from __future__ import annotations
+
+import contextlib
+import gzip
+import json
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from raftmon.driver.cli import main
+from raftmon.driver.search.corpus import Corpus
+from raftmon.driver.search.faults.generator import Schedule
+from raftmon.driver.storage.index import select_runs
+from raftmon.driver.storage.run_folder import find_run
+from raftmon.driver.trials.sweep import Ledger
+from raftmon.monitor.raft.database.store import open_store
+from tests.stored.samples import RELEASES, list_stored, unpacked
+
+pytestmark = pytest.mark.extended
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def kept(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[str, Path]:
+    return request.param, unpacked(request.param, tmp_path_factory.mktemp(request.param))
+
+
+@pytest.fixture
+def raftmon(kept: tuple[str, Path], capsys: pytest.CaptureFixture[str]) -> Callable[[str], tuple[int, str]]:
+    """A command on the store: its exit status and what it printed."""
+
+    def call(line: str) -> tuple[int, str]:
+        command, *words = line.split()
+        status = main([command, "--store", str(kept[1]), *words])
+        return status, capsys.readouterr().out
+
+    return call
+
+
+def test_every_run_is_listed_found_and_judged_as_it_was(
+    kept: tuple[str, Path], raftmon: Callable[[str], tuple[int, str]]
+) -> None:
+    runs = {run["name"]: run for run in select_runs(kept[1])}
+    assert set(runs) == {"etcd-kill", "memory-lies"}
+    for name, run in runs.items():
+        recorded = json.loads(Path(run["path"], "results.json").read_text())
+        assert find_run(name, kept[1]).path == Path(run["path"])
+        assert run["verdict"] == recorded["valid"] == {"etcd-kill": "valid", "memory-lies": "invalid"}[name]
+        status, said = raftmon(f"check {name}")
+        assert status == (0 if name == "etcd-kill" else 1)
+        assert said.splitlines()[-1].startswith(f"verdict: {run['verdict']}")
+
+
+@pytest.mark.parametrize(
+    ("release", "name", "operations", "messages"),
+    [("fff93d7", "etcd-kill", 209, 1522), ("fff93d7", "etcd-client", 12, 184), ("68d00a8", "etcd-kill", 209, 1568)],
+)
+def test_a_run_with_its_captures_opens_whole(release, name, operations, messages, tmp_path, capsys):
+    shutil.unpack_archive(Path(__file__).with_name("released") / release / "runs.tar.xz", tmp_path)
+    assert main(["check", "--store", str(tmp_path), name]) == 0
+    assert f"{operations} operations" in capsys.readouterr().out
+    assert main(["messages", "--store", str(tmp_path), name, "--stats", "--format", "json"]) == 0
+    assert json.loads(capsys.readouterr().out)["messages"] == messages
+
+
+def test_every_message_is_there(kept: tuple[str, Path]) -> None:
+    then = json.loads((kept[1] / "outputs" / "statistics.json").read_text())
+    record = open_store(find_run("etcd-kill", kept[1]).path / "messages.sqlite")
+    assert record.execute("SELECT COUNT(*) FROM messages").fetchone()[0] == then["messages"] > 0
+    record.close()
+
+
+@pytest.mark.parametrize(
+    "kept", [release for release in RELEASES if "sweep/ledger.sqlite" in list_stored(release)], indirect=True
+)
+def test_a_sweep_and_an_exploration_go_on(kept: tuple[str, Path], tmp_path: Path) -> None:
+    _, store = kept
+    shutil.copytree(store, tmp_path / "store")
+    assert main(["sweep", "--store", str(tmp_path / "store"), "--name", "sweep", "--resume"]) == 0
+    corpus = Corpus.open(tmp_path / "store" / "explore", Schedule.reader(1.0))
+    assert corpus.states
+    assert {one.schedule.text.partition("@")[0] for one in corpus.kept} == {"kill-leader"}
+
+
+def test_the_kept_messages_of_format_3_open_whole(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    path = tmp_path / "messages.sqlite"
+    path.write_bytes(gzip.decompress((Path(__file__).with_name("formats") / "messages-3.sqlite.gz").read_bytes()))
+    assert main(["messages", str(path), "--stats", "--json"]) == 0
+    statistics = json.loads(capsys.readouterr().out)
+    assert statistics["messages"] == 634
+    assert statistics["losses"].items() >= {"lost": 7, "late": 6, "unknown": 0, "copies": 10, "forged": 1}.items()
+
+
+@pytest.mark.parametrize("number", [2, 3, 4])
+def test_the_kept_ledger_of_each_format_opens_whole(tmp_path: Path, number: int) -> None:
+    path = Path(shutil.copy(Path(__file__).with_name("formats") / f"ledger-{number}.sqlite", tmp_path))
+    with contextlib.closing(Ledger(path)) as ledger:
+        (row,) = ledger.rows()
+    assert (row["system"], row["verdict"], row["outage_at_least"]) == ("memory", "valid", 0)
