@@ -25,6 +25,7 @@ from raftmon.driver.checkers.selection import checkers_for, checkers_for_history
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.histories.synthetic import Deed, simulate
 from raftmon.driver.histories.writers import write_history
 
 __all__ = [
@@ -37,6 +38,7 @@ __all__ = [
     "CheckerKind",
     "Counter",
     "Counterexample",
+    "Deed",
     "FifoQueue",
     "History",
     "KeyValue",
@@ -58,5 +60,6 @@ __all__ = [
     "checkers_for_history",
     "combine",
     "read_history",
+    "simulate",
     "write_history",
 ]
