@@ -1,6 +1,6 @@
 """Remove recorded runs from the store, oldest first, after listing them. Only folders with raftmon's mark, or with
 a config.json that raftmon wrote, count as runs; symbolic links are never followed. Live runs, server binaries and
-all other files stay. On a terminal it asks first (unless you give --yes); in a script it removes at once.
+all other files stay. On a terminal it asks first, unless you give --yes. A script must give --yes or --keep.
 
 raftmon clean --keep 3
 raftmon clean --yes
@@ -25,7 +25,10 @@ def parser(options: CommandParser) -> None:
 
 
 def _confirm(question: str) -> bool:
-    return input(f"{question} [y/N] ").strip().lower() in ("y", "yes")
+    try:
+        return input(f"{question} [y/N] ").strip().lower() in ("y", "yes")
+    except EOFError:  # Ctrl-D
+        return False
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -33,6 +36,12 @@ def main(arguments: argparse.Namespace) -> int:
     keep = arguments.keep or 0
     if keep < 0:
         raise InputError(f"--keep is {keep}: give 0 or more")
+    has_terminal = sys.stdin is not None and sys.stdin.isatty()
+    if not has_terminal and not arguments.yes and arguments.keep is None:
+        raise InputError(
+            f"there is no terminal to ask on, so nothing is removed from {arguments.store}: give --yes to remove all "
+            "runs, or --keep N to keep the newest"
+        )
 
     stored = list(list_runs(arguments.store))
     size_mb = sum(run.size_bytes for run in stored) / 1e6
@@ -53,9 +62,7 @@ def main(arguments: argparse.Namespace) -> int:
     if any(not run.is_marked for run in removable):
         print("runs without a marker file are from raftmon's first release, and are recognized by their config.json")
 
-    # A script has no terminal to answer on, so it is not asked.
-    needs_confirmation = not arguments.yes and sys.stdin and sys.stdin.isatty()
-    if needs_confirmation and not _confirm(f"remove {counted(len(removable), 'run')}?"):
+    if has_terminal and not arguments.yes and not _confirm(f"remove {counted(len(removable), 'run')}?"):
         print("nothing was removed (--yes removes without asking)")
         return 0
 

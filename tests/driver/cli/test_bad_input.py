@@ -179,7 +179,9 @@ def test_clean_in_a_script_removes_what_is_not_to_be_kept(tmp_path, capsys):
     assert main(["clean", "--keep", "1", "--store", str(tmp_path)]) == 0
     assert "removed 2 runs" in capsys.readouterr().out
     assert [run.exists() for run in runs] == [False, False, True]
-    assert main(["clean", "--store", str(tmp_path)]) == 0
+    assert "--yes to remove all runs" in refused(capsys, "clean", "--store", str(tmp_path))
+    assert runs[2].exists()
+    assert main(["clean", "--yes", "--store", str(tmp_path)]) == 0
     assert not runs[2].exists()
 
 
