@@ -166,12 +166,8 @@ def _compile(name: str, folder: Path, compiler: Sequence[str], environment: dict
         include = f"-I{sysconfig.get_path('include')}"
         step([*compiler, *_FLAGS, include, str(c_file), "-o", str(module)], f"compile {name}", scratch, environment)
 
-        target = folder / loader.file_name(name)
-        # Remove the builds of older sources for this Python. The names are MODULE-DIGEST.PYTHON_TAG.so.
-        for old in folder.glob(f"{name.rpartition('.')[2]}-*{target.suffixes[0]}{target.suffix}"):
-            if old != target:
-                old.unlink(missing_ok=True)
-        module.replace(target)
+        # Builds of other sources stay, because several installations may share the cache.
+        module.replace(folder / loader.file_name(name))
 
 
 def _write_declarations(name: str, folder: Path) -> None:

@@ -56,7 +56,9 @@ def test_what_was_compiled_is_taken_until_its_source_changes(small, monkeypatch)
     loader.file_name.cache_clear()
     assert loader.missing() == [NAME]
     compiler.compile_missing(said.append)
-    assert len([path for path in loader.folder().iterdir() if path.name.startswith("_small")]) == 1
+    assert loader.missing() == []
+    builds = [path for path in loader.folder().iterdir() if path.name.startswith("_small")]
+    assert len(builds) == 2, "another release that shares the cache still needs the first"
 
 
 @pytest.mark.slow
