@@ -133,11 +133,19 @@ def run_once(
         results = orjson.loads(output.splitlines()[-1])
     except (IndexError, orjson.JSONDecodeError):
         without_output = f"it {how_it_ended(process.returncode)}, without any output"
-        last_output = errors.decode(errors="replace").strip()[-_MAX_ERROR_CHARS:] or without_output
+        last_output = select_last_lines(errors.decode(errors="replace")) or without_output
         row = RunRow(verdict="error", sentence=last_output, disturbed=False)
     else:
         row = row_of(results)
     return replace(row, exit_status=process.returncode, seconds=round(seconds, 2))
+
+
+def select_last_lines(output: str) -> str:
+    """Return the whole lines at the end of a run's output that fit into a row. A longer last line loses its end."""
+    *earlier, kept = output.strip().split("\n")
+    while earlier and len(earlier[-1]) + len(kept) < _MAX_ERROR_CHARS:
+        kept = f"{earlier.pop()}\n{kept}"
+    return kept[:_MAX_ERROR_CHARS]
 
 
 def run_or_raise(options: Sequence[str], store: Path, *, timeout_s: float) -> RunRow:
