@@ -9,6 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.support.retries import attempts
@@ -78,3 +79,12 @@ def test_a_second_signal_ends_it_at_once_with_a_line(working, tmp_path):
     found = results(tmp_path)
     assert (found["valid"], found["interrupted"]) == ("unknown", True)
     assert sum(path.stat().st_blocks * 512 for path in tmp_path.rglob("wal/*")) < 30e6  # each node reserves 128 MB
+
+
+def test_a_run_whose_monitor_is_killed_frees_what_its_nodes_reserved(working, tmp_path):
+    descendants = psutil.Process(working.pid).children(recursive=True)
+    next(process for process in descendants if "raftmon.monitor" in process.cmdline()).kill()
+    out, _ = working.communicate(timeout=120)
+    assert working.returncode == 70, out
+    logs = [path.stat() for path in tmp_path.rglob("wal/*")]
+    assert sum(log.st_blocks * 512 for log in logs) < sum(log.st_size for log in logs) / 10
