@@ -94,9 +94,9 @@ def start_in_data_folder(
     for name, content in files.items():
         path = folder / "files" / name
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(content)
+        path.write_text(content, "utf-8")
 
     script = folder / "start.sh"
     commands = "".join(f"env {shlex.join(command)} && " for command in preparations)
-    script.write_text(_START_SCRIPT.format(preparations=commands))
+    script.write_bytes(os.fsencode(_START_SCRIPT.format(preparations=commands)))
     return NodeCommand(["sh", str(script), *argv], folder / "data", {"PYTHONUNBUFFERED": "1"})

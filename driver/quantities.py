@@ -9,7 +9,8 @@ from typing import Any
 
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.numeric_order import sort_numerically
-from raftmon.setup.util.toml_files import parse_toml, read_typed_text
+from raftmon.setup.util.toml_files import parse_toml
+from raftmon.setup.util.user_text import read_user_text
 
 _DURATION = re.compile(r"(?P<number>\d+(?:\.\d+)?)(?P<unit>ms|s|m|h)?")
 _UNITS_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
@@ -100,10 +101,10 @@ def parts_of(text: str, sign: str = ",") -> Iterator[str]:
 def toml_table(path: Path, option: str, what: str = "file") -> dict[str, Any]:
     """Return the content of a TOML file. Raises InputError that names the ``option`` which gave it."""
     try:
-        return parse_toml(read_typed_text(path))
+        text = read_user_text(path)
     except OSError as error:
         raise InputError(f"{option} {path}: the {what} cannot be read ({error.strerror})") from error
-    except UnicodeDecodeError as error:
-        raise InputError(f"{option} {path}: this is not TOML: save it as UTF-8 ({error})") from error
+    try:
+        return parse_toml(text)
     except InputError as error:
         raise InputError(f"{option} {path}: {error}") from error

@@ -200,7 +200,7 @@ class DescribedAdapter:
         """Return a file that the check has left in the run's folder, or an empty text."""
         if self._run_folder is None or not (self._run_folder / name).exists():
             return ""
-        return (self._run_folder / name).read_text()
+        return (self._run_folder / name).read_text("utf-8")
 
 
 class LocalReadAdapter(DescribedAdapter):

@@ -217,7 +217,7 @@ class DescribedClient:
         reason = f"{self._quote(operation, response)}, which matches the inferred {inferred}"
         reason += ": set failed if this is a success"
         if self._protocol.doubt_file is not None:
-            with contextlib.suppress(OSError), self._protocol.doubt_file.open("x") as file:
+            with contextlib.suppress(OSError), self._protocol.doubt_file.open("x", encoding="utf-8") as file:
                 file.write(reason)
         return reason
 

@@ -16,7 +16,7 @@ from raftmon.adapters.hooks import LOCAL_READS
 from raftmon.adapters.maelstrom.adapter import MaelstromAdapter
 from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.toml_files import read_typed_text
+from raftmon.setup.util.user_text import read_user_text
 
 
 class DescribedMaelstromAdapter(MaelstromAdapter):
@@ -50,11 +50,11 @@ def _read_file(name: str) -> tuple[Path, str]:
     """Return a file's absolute path and its text."""
     path = Path(os.path.abspath(name))
     try:
-        return path, read_typed_text(path)
+        return path, read_user_text(path)
     except FileNotFoundError as error:
         raise InputError(f"the system {name!r} cannot be loaded: there is no file {path}") from error
-    except (OSError, UnicodeDecodeError) as error:
-        raise InputError(f"{path} cannot be read ({error}): give a TOML file in UTF-8") from error
+    except OSError as error:
+        raise InputError(f"{path} cannot be read ({error.strerror}): give a TOML file") from error
 
 
 @functools.lru_cache(maxsize=16)

@@ -9,7 +9,7 @@ from pathlib import Path
 from raftmon.adapters.etcd.flags import Setting
 from raftmon.adapters.etcd.settings import NOT_READ
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.toml_files import read_typed_text
+from raftmon.setup.util.user_text import read_user_text
 
 WANTED = "give etcd's YAML file, an environment file, a unit of systemd, a pod's manifest or a Compose file"
 _MOST_FILE_BYTES = 1 << 20
@@ -46,16 +46,14 @@ def name_unread(what: str) -> Setting:
 
 
 def read_text(path: Path) -> str:
-    """Return the text of a file of settings, however an editor has saved it. Raises InputError."""
+    """Return the text of a file of settings, without what editors add. Raises InputError."""
     try:
         if path.stat().st_size > _MOST_FILE_BYTES:
             raise InputError(f"{path} has more than 1 MiB: give only the part with etcd's settings")
         if not path.is_file():  # several processes read it, so no pipe will do
             raise InputError(f"{path} is not a file of settings: {WANTED}")
-        text = read_typed_text(path)
+        text = read_user_text(path)
     except OSError as error:
         raise InputError(f"the settings in {path} cannot be read ({error.strerror}): {WANTED}") from error
-    except UnicodeDecodeError:  # settings are ASCII, so the code page of a comment does not matter
-        text = path.read_text(encoding="ascii", errors="replace")
     text = text.replace("\N{NO-BREAK SPACE}", " ").removesuffix("\x1a")
     return "\n".join(line.rstrip() for line in text.split("\n"))

@@ -53,6 +53,7 @@ from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
 from raftmon.setup.util.notices import notify_once
 from raftmon.setup.util.shell_commands import format_command
+from raftmon.setup.util.user_text import read_user_text
 
 _SHOWN_PROBLEMS = 20
 
@@ -234,6 +235,8 @@ def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: 
             raise InputError(f"{path} is not a capture (pcap or pcapng): check several other files one by one")
     if arguments.tls_keys is not None and not arguments.tls_keys.is_file():
         raise InputError(f"there is no file {arguments.tls_keys}: --tls-keys is what a client wrote to SSLKEYLOGFILE")
+    if arguments.tls_keys is not None:
+        read_user_text(arguments.tls_keys)  # in another encoding, its keys would only seem to be missing
 
     start = time.perf_counter()
     with progress(f"reading {name}"):

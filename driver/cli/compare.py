@@ -53,6 +53,7 @@ from raftmon.driver.trials.single_run import LEGEND, RunRow
 from raftmon.driver.trials.sweep import csv_text, exit_status
 from raftmon.driver.wrapping import print_wrapped
 from raftmon.setup.errors import EXIT_UNKNOWN, InputError
+from raftmon.setup.util.user_text import read_user_text
 
 DEFAULT_SYSTEMS = "etcd@3.4.23,etcd@3.5.30,nats@2.9.10,pysyncobj@0.3.17,zookeeper,ovsdb,dqlite,hashicorp-raft"
 _WHICH_FIGURE = "A gap is the longest time without a response. Gaps and outages include the clients' timeouts."
@@ -115,9 +116,9 @@ def _write_page(arguments: argparse.Namespace, tables: str) -> None:
     """Replace the marked part of the page. Without ``tables``, only check that this is possible."""
     path = arguments.markdown
     try:
-        text = in_page(path.read_text(), tables)
+        text = in_page(read_user_text(path), tables)
         if tables:
-            path.write_text(text)
+            path.write_text(text, "utf-8")
     except OSError as error:
         raise InputError(f"--markdown {path}: {error.strerror}") from error
 

@@ -34,11 +34,12 @@ from raftmon.driver.scenarios.runner import (
 from raftmon.driver.scenarios.tables import describe_scenarios, page, results, tabulate_scenarios, time_taken
 from raftmon.driver.search.api.report import check_scenario_report, report_scenario
 from raftmon.driver.storage.crashes import list_crashes
-from raftmon.driver.storage.output_kinds import BUG_REPORT, BUG_TABLE
+from raftmon.driver.storage.output_kinds import BUG_REPORT, BUG_TABLE, has_content
 from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.setup.errors import EXIT_INVALID, InputError
 from raftmon.setup.plugins.registry import unknown
 from raftmon.setup.util.shell_commands import format_command
+from raftmon.setup.util.user_text import read_user_text
 
 _PIPED_WIDTH = 1000  # one line per scenario, for grep
 _AT_ONCE = 3
@@ -140,7 +141,7 @@ def _print_scenarios(system: str | None) -> None:
 def _write_files(arguments: argparse.Namespace, outcomes: Reproductions) -> None:
     """Write the page of ``--markdown`` and the report of ``--report``, if they were requested."""
     if arguments.markdown is not None:
-        old_page = arguments.markdown.read_text(errors="replace") if arguments.markdown.exists() else ""
+        old_page = read_user_text(arguments.markdown) if has_content(arguments.markdown) else ""
         arguments.markdown.write_text(page(outcomes, machine(), old_page))
 
     if arguments.report is not None:

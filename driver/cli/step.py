@@ -22,6 +22,7 @@ from raftmon.driver.search.debugger.commands import commands_help
 from raftmon.driver.search.debugger.console import Console, PageConsole, Script, Terminal
 from raftmon.driver.search.debugger.runner import SYSTEMS, DebugConfig, plan_session, run_session
 from raftmon.driver.search.engine.subject import Subject
+from raftmon.setup.util.user_text import decode_blocks
 
 _PATIENCE_S = 60.0
 """How long a session whose output is captured waits for a page."""
@@ -90,8 +91,10 @@ def main(arguments: argparse.Namespace) -> int:
 
 def _choose_console(*, serve: bool) -> Console:
     """Return where the commands come from: a web page, the terminal, or the lines of standard input."""
+    if not serve and sys.stdin.isatty():
+        return Terminal()
     if not serve:
-        return Terminal() if sys.stdin.isatty() else Script(sys.stdin)
+        return Script(line for text in decode_blocks(sys.stdin.buffer, "standard input") for line in text.split("\n"))
 
     # Another program that reads all output may wait for the end before it shows the page's address.
     outputs_are_pipes = all(stat.S_ISFIFO(os.fstat(descriptor).st_mode) for descriptor in (1, 2))

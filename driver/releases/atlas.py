@@ -15,7 +15,6 @@ from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.checkers.availability.checker import Label
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.outages import qualify
-from raftmon.driver.histories.readers.encodings import utf8_of
 from raftmon.driver.releases.bisect import ScenarioAnswers
 from raftmon.driver.releases.tables import BAD, GOOD, OPEN, AtlasCell, AtlasRow, AtlasTable, in_order
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, by_any_name
@@ -29,6 +28,7 @@ from raftmon.setup.binaries.releases import ordered
 from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.shell_commands import format_command
+from raftmon.setup.util.user_text import read_user_text
 
 _CAP_TEXTS = {
     Label.CP: "consistent, unavailable in part",
@@ -204,7 +204,7 @@ def _summarize_run(checkers: Mapping[str, Any], availability: Mapping[str, Any])
 def read_tables(path: Path) -> list[AtlasTable]:
     """Parse the output of ``raftmon atlas --json``, and update its descriptions. Raises InputError."""
     try:
-        tables = [AtlasTable.from_json(table) for table in orjson.loads(utf8_of(path.read_bytes()))["tables"]]
+        tables = [AtlasTable.from_json(table) for table in orjson.loads(read_user_text(path))["tables"]]
     except OSError as error:
         raise InputError(f"--join {path}: it cannot be read ({error.strerror})") from error
     except (ValueError, KeyError, TypeError, AttributeError) as error:

@@ -138,7 +138,7 @@ def new_scenario(name: str, system: str = "etcd", kind: str | None = None) -> Pa
 
 def _adapt_example(name: str, file: str, system: str) -> str:
     """Return the source of the example scenario, which is about etcd, with this name, file name and system."""
-    text = (files("raftmon") / "examples" / "scenarios" / f"{_EXAMPLE}.py").read_text()
+    text = (files("raftmon") / "examples" / "scenarios" / f"{_EXAMPLE}.py").read_text("utf-8")
     text = text.replace(f"{_EXAMPLE}.py", file).replace('"my-scenario"', f'"{name}"')
 
     if is_file(system):  # a user's own adapter has no versions

@@ -13,6 +13,7 @@ from types import ModuleType
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.util.file_names import has_suffix
+from raftmon.setup.util.user_text import read_user_text
 
 
 def load_failure(error: BaseException) -> str:
@@ -49,6 +50,7 @@ def load_module(path: Path, noun: str) -> ModuleType:
         raise InputError(f"{path} cannot be loaded as Python")
     module = importlib.util.module_from_spec(spec)
     try:
+        read_user_text(path)  # Python's own errors about an encoding do not say what to do
         with known_module(module, path):
             spec.loader.exec_module(module)
     except (Exception, SystemExit) as error:

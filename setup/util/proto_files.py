@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.user_text import read_user_text
 
 _IMPORT_LEVELS = 4
 _FOR_IMPORTS = " Copy it beside your file, or give the output of `protoc -I FOLDER --include_imports -o` as descriptor"
@@ -23,6 +24,7 @@ def compile_proto(*paths: str | Path) -> bytes:
     for file in files:
         if not os.path.isfile(file):
             raise InputError(f"there is no file {file}: give the path of a .proto file")
+        read_user_text(file)  # protoc's errors about an encoding do not say what to do
 
     folders = list(dict.fromkeys(folder for file in files for folder in file.parents[:_IMPORT_LEVELS]))
     errors = []

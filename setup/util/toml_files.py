@@ -1,11 +1,9 @@
-"""Reads the TOML files that users write, and explains what is wrong with them."""
+"""Parses the TOML files that users write, and explains what is wrong with them."""
 
 from __future__ import annotations
 
-import codecs
 import re
 import tomllib
-from pathlib import Path
 from typing import Any
 
 from raftmon.setup.errors import InputError
@@ -17,13 +15,6 @@ _INTEGERS = range(-(2**63), 2**63)
 _POSITION = re.compile(r"\(at line (\d+), column (\d+)\)$")
 _TOO_DEEP = f"its arrays or tables nest more than {MAX_DEPTH} levels deep: remove the extra levels"
 _TOO_LARGE = "has a number that does not fit into 64 bits: give a smaller one"
-
-
-def read_typed_text(path: Path) -> str:
-    """Return a file as editors save it: UTF-8, or UTF-16 with a byte order mark. Raises OSError, UnicodeDecodeError."""
-    data = path.read_bytes()
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return re.sub(r"\r\n?", "\n", data.decode("utf-16" if is_utf16 else "utf-8-sig"))
 
 
 def parse_toml(text: str) -> dict[str, Any]:

@@ -19,6 +19,7 @@ from raftmon.driver.histories.readers.pairing import pair
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.user_text import decode_blocks
 from tests.tools.fuzzing import main, measured
 
 _FUNCTIONS = ("read", "write", "cas", "txn", "add", "enqueue", "drain", "odd")
@@ -170,9 +171,10 @@ def hostile_capture(rng: random.Random) -> bytes:
 def _read_text(rng: random.Random, format: str) -> str:
     data = hostile_text(rng, format)
     try:
+        text = "".join(decode_blocks([data], "the history"))
         if rng.random() < 0.3:
-            format = detect(data[:65536])
-        events = FORMATS[format].read(io.BytesIO(data))
+            format = detect(text[:65536])
+        events = FORMATS[format].read(io.BytesIO(text.encode()))
         history = pair(events, Meta(format=format))
         assert all(one.call_ns is not None for one in history.operations)
     except InputError:

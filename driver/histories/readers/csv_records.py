@@ -51,7 +51,7 @@ def find_header(text: str) -> Header | None:
     begin = 0
     for line in range(1, _MAX_ROWS_ABOVE_HEADER + 1):
         end = text.find("\n", begin)
-        row = (text[begin:] if end < 0 else text[begin:end]).strip("\r")
+        row = text[begin:] if end < 0 else text[begin:end]
         delimiters = [delimiter for delimiter in _DELIMITERS if delimiter in row]
         for delimiter in sorted(delimiters, key=row.count, reverse=True):  # the most frequent first
             cells: list[str] = next(_csv_reader(row, delimiter), [])
@@ -133,7 +133,7 @@ def read_csv(text: str) -> Events:
     read_records(Records(lines, columns, texts=True), events)
 
     rows_are_events = not events.calls  # and not complete operations
-    may_be_truncated = text[-1:] not in "\r\n"
+    may_be_truncated = text[-1:] not in ("", "\n")
     if rows_are_events and may_be_truncated:
         check_last_line(events)
     extract_keys(events)
@@ -161,7 +161,7 @@ def _guard_outer_spaces(text: str, delimiter: str) -> str:
 
     The content of such a cell is put between two GUARD characters, which ``parse_cell`` removes.
     """
-    boundary = rf"[{re.escape(delimiter)}\r\n]"
+    boundary = rf"[{re.escape(delimiter)}\n]"
     space_inside_quotes = rf'(?:^|{boundary}) *"\s|\s" *(?:{boundary}|$)'
     if '"' not in text or not re.search(space_inside_quotes, text):
         return text
@@ -191,7 +191,7 @@ def _last_required_column(header: Header) -> int:
 def _read_rows(text: str, header: Header, events: Events) -> Iterator[tuple[int, list[str]]]:
     """Yield each row that is not empty, with the number of its first line and one cell per column."""
     width = len(header.names)
-    unterminated_line = 0 if text[-1:] in "\r\n" else text.count("\n") + 1  # the line that may be cut off
+    unterminated_line = 0 if text[-1:] in ("", "\n") else text.count("\n") + 1  # the line that may be cut off
 
     rows = _csv_reader(text, header.delimiter, header.begin)
     names = [name.strip() for name in header.names]

@@ -100,10 +100,11 @@ def _unescape_string(text: str) -> str:
 
 
 def repair_surrogates(text: str) -> str:
-    """Return ``text`` with surrogate pairs joined. A lone surrogate, which cannot be encoded, becomes U+FFFD."""
+    """Return ``text`` with surrogate pairs joined. A lone surrogate, which cannot be encoded, stays an escape."""
     if text.isascii() or not any("\ud800" <= character <= "\udfff" for character in text):
         return text
-    return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
+    joined = text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")
+    return joined.encode(errors="backslashreplace").decode()
 
 
 def _parse_scalar(match: re.Match[str]) -> Any:

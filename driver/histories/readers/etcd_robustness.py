@@ -26,11 +26,11 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.histories.history import READABLE
-from raftmon.driver.histories.readers.encodings import text_of
 from raftmon.driver.histories.readers.events import FAIL, INFO, OK, Events
 from raftmon.driver.histories.readers.json_records import json_values
 from raftmon.driver.histories.readers.porcupine_labels import parse_call
 from raftmon.driver.histories.readers.timestamps import INTEGER_LIMIT
+from raftmon.setup.util.user_text import read_user_text
 
 _OWN = re.compile(
     r"(?:list|range|if|guaranteed\w+|lease(?:Grant|Revoke)|defragment|compact)\b[^)]*\(?.* -> ", re.DOTALL
@@ -229,7 +229,7 @@ _MAX_VALUE_BYTES = 19  # bytes of a value that reports keep; of longer ones they
 def _hash(text: str) -> int:
     """FNV-1a of 32 bits, as etcd's ``ToValueOrHash``."""
     digest = 0x811C9DC5
-    for byte in text.encode(errors="replace"):
+    for byte in text.encode():
         digest = (digest ^ byte) * 0x01000193 & 0xFFFFFFFF
     return digest
 
@@ -239,7 +239,7 @@ def reported_value(value: Any) -> Any:
     if not isinstance(value, Mapping):
         return value
     text = value.get("Value")
-    if isinstance(text, str) and len(text.encode(errors="replace")) > _MAX_VALUE_BYTES:
+    if isinstance(text, str) and len(text.encode()) > _MAX_VALUE_BYTES:
         return f"hash {_hash(text)}"
     return f"hash {value['Hash']}" if not text and value.get("Hash") else text
 
@@ -375,8 +375,10 @@ def _changes_of(steps: Sequence[Mapping[str, Any]]) -> list[list[Any]]:
 
 _OPERATIONS = "operations.json"
 _WATCH = "watch.json"
-_LONE_SURROGATE = re.compile(  # an escaped surrogate that is no half of a pair: no file can hold it
-    r"(?<!\\)(?:\\ud[89ab][0-9a-f]{2}(?!\\ud[c-f])|(?<!\\ud[89ab][0-9a-f]{2})\\ud[c-f][0-9a-f]{2})", re.IGNORECASE
+_LONE_SURROGATE = (
+    re.compile(  # an escaped surrogate that is no half of a pair: no file can hold it, so it stays an escape
+        r"(?<!\\)(?:\\ud[89ab][0-9a-f]{2}(?!\\ud[c-f])|(?<!\\ud[89ab][0-9a-f]{2})\\ud[c-f][0-9a-f]{2})", re.IGNORECASE
+    )
 )
 _CLIENT_REPORT = re.compile(
     r'\s*\[?\s*\{\s*"(?:Call|ClientI[dD]|Input)"\s*:.{0,4000}?"Type"\s*:\s*"(?:txn|range|lease\w+|defragment|compact)"'
@@ -408,7 +410,7 @@ def _read_client_files(folder: Path, events: Events) -> Iterator[tuple[int, dict
             path = client / file_name
             if not path.exists():
                 continue
-            for position, item in _read_objects(text_of(path.read_bytes()), str(path), events):
+            for position, item in _read_objects(read_user_text(path), str(path), events):
                 number += 1
                 yield number, item, client.name, f"{path}: object {position}"
 
@@ -424,7 +426,7 @@ def _read_objects(text: str, where: str, events: Events) -> Iterator[tuple[int, 
     """Yield the objects in JSON values with their numbers from 1."""
     number = 0
     try:
-        for number, item in enumerate(json_values(_LONE_SURROGATE.sub("\\\\ufffd", text)), 1):
+        for number, item in enumerate(json_values(_LONE_SURROGATE.sub(r"\\\g<0>", text)), 1):
             if isinstance(item, dict):
                 yield number, item
     except (ValueError, RecursionError) as error:

@@ -20,7 +20,6 @@ from numpy.typing import NDArray
 
 from raftmon.driver.histories.history import MAX_DEPTH, MONOTONIC, READABLE, Problem, Values, too_deep
 from raftmon.driver.histories.operation import NamedProcess
-from raftmon.driver.histories.readers.encodings import decode_leniently
 from raftmon.driver.histories.readers.field_names import role_of
 from raftmon.driver.histories.readers.memory_limit import MEMORY_CHECK_INTERVAL, check_memory
 from raftmon.driver.histories.readers.timestamps import INTEGER_LIMIT, Fraction, parse_time, plain_digits
@@ -48,7 +47,6 @@ NOTHING, PLAIN, NESTED, OF_LISTS = range(4)
 
 NO_KEY = 0  # Events.key of an event without one: the code of None
 
-_SAMPLE_BYTES = 20  # shown on each side of a byte that is not UTF-8
 _MAX_PROCESS_DIGITS = 18
 _MAX_LOOKBACK = 10_000  # events
 MAX_PROBLEMS = 1000  # a file of another kind would otherwise fill the memory with complaints
@@ -106,7 +104,6 @@ class Events:
     suppressed: int = 0
     clients: dict[int, NamedProcess] = field(default_factory=dict)
     _code_by_name: dict[str, int] = field(default_factory=dict)
-    _noted_code_page: bool = False
 
     def __post_init__(self) -> None:
         self.places.code((None, None))
@@ -138,22 +135,6 @@ class Events:
     def note(self, line: int | None, sentence: str) -> None:
         """Record what is unusual but harmless."""
         self.notes.append(Problem(line, sentence))
-
-    def text(self, data: bytes, line: int = 1) -> str:
-        """Return ``data`` as text. Add a note if it is the first that is not UTF-8. ``line`` is its line number."""
-        text, offset = decode_leniently(data)
-        if offset is not None and not self._noted_code_page:
-            self._noted_code_page = True
-            line_start = data.rfind(b"\n", 0, offset) + 1
-            surroundings = data[max(line_start, offset - _SAMPLE_BYTES) : offset + _SAMPLE_BYTES]
-            within_line = surroundings.partition(b"\n")[0]
-            sample = decode_leniently(within_line)[0].strip()
-            note = (
-                f"{sample!r} is not written in UTF-8, and read as windows-1252. If letters look wrong, save the file "
-                "as UTF-8; the verdict is the same"
-            )
-            self.note(line + data.count(b"\n", 0, offset), note)
-        return text
 
     def _inherit_problems(self, problems: Any) -> None:
         """Add the problems of the file from which this one was converted: pairs of message and violated assumption."""

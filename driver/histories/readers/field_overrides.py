@@ -16,9 +16,9 @@ from typing import Any
 import orjson
 
 from raftmon.driver.histories.readers.cells import parse_cell
-from raftmon.driver.histories.readers.encodings import text_of
 from raftmon.driver.histories.readers.field_names import are_operation_fields, by_role, role_of
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.user_text import read_user_text
 
 BESIDE = ".read"
 """Suffix of that file's name."""
@@ -177,7 +177,7 @@ def apply_overrides(text: str | None, path: Path) -> Iterator[None]:
     if text is not None:
         overrides = FieldOverrides(text)
     elif path.is_file() and companion_file.is_file():
-        overrides = FieldOverrides(text_of(companion_file.read_bytes()), str(companion_file))
+        overrides = FieldOverrides(read_user_text(companion_file), str(companion_file))
 
     token = _current.set(overrides)
     try:

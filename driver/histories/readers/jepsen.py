@@ -19,7 +19,6 @@ from raftmon.driver.histories.functions import MUTATING, READING, SWAPPING
 from raftmon.driver.histories.history import READABLE, is_pair
 from raftmon.driver.histories.readers.cells import plain_quotes
 from raftmon.driver.histories.readers.edn import IN_EDN, EdnError, first_form, forms, value_end
-from raftmon.driver.histories.readers.encodings import decode_leniently
 from raftmon.driver.histories.readers.events import INFO, INHERITED, INVOKE, NESTED, OK, Events, items_of
 from raftmon.driver.histories.readers.scanning import EDN, Scanner
 
@@ -96,7 +95,7 @@ def read_edn(data: bytes) -> Events:
                 continue
             end = len(data) if in_vector else line_end
 
-        text = events.text(data[position:end], line)
+        text = data[position:end].decode()
         if not text.startswith("```"):  # the fence around pasted text
             is_valid = _read_forms(events, _straighten_quotes(text), line, last=end + 1 >= len(data))
             if not is_valid and not in_vector:
@@ -126,7 +125,7 @@ def _find_event_end(data: bytes, position: int, line_end: int) -> int | None:
 
 def _syntax_error_in(data: bytes) -> EdnError | None:
     try:
-        first_form(decode_leniently(data)[0])
+        first_form(data.decode())
     except EdnError as error:
         return error
     return None
@@ -165,7 +164,7 @@ def _read_forms(events: Events, text: str, first: int, *, last: bool) -> bool:
 def read_text_log(text: str) -> Events:
     """Return the events in Jepsen's text log, such as ``3 :invoke :write 4``. Other lines are skipped."""
     events = Events()
-    lines = text.replace("\r\n", "\n").replace("\r", "\n").split("\n")
+    lines = text.split("\n")
     events.lines = len(lines) if lines[-1] else len(lines) - 1
     sent: dict[str, tuple[str, Any]] = {}  # the function and the argument of each process's open call
     for number, line in enumerate(lines, 1):

@@ -13,7 +13,6 @@ import orjson
 from raftmon.driver.histories.history import READABLE
 from raftmon.driver.histories.readers.cells import is_comment, mended_json
 from raftmon.driver.histories.readers.edn import IN_JSON, value_end
-from raftmon.driver.histories.readers.encodings import as_utf8, decode_leniently, utf8_of
 from raftmon.driver.histories.readers.events import Events
 from raftmon.driver.histories.readers.jepsen import extract_keys
 from raftmon.driver.histories.readers.scanning import JSON, Scanner
@@ -52,7 +51,7 @@ def read_jsonl(file: BinaryIO) -> Events:
 def _blocks(file: BinaryIO) -> Iterator[tuple[bytes, bool]]:
     """Yield parts of the file that end with a line, and whether each is the last, which may lack a newline."""
     partial_line: list[bytes] = []  # of a line that has not ended yet
-    for chunk in as_utf8(iter(partial(file.read, _CHUNK_BYTES), b"")):
+    for chunk in iter(partial(file.read, _CHUNK_BYTES), b""):
         end = chunk.rfind(b"\n") + 1
         if end:
             yield b"".join((*partial_line, chunk[:end])), False
@@ -71,12 +70,7 @@ def _add_line(events: Events, number: int, line: bytes, *, cut: bool) -> None:
     try:
         event = orjson.loads(line)
     except orjson.JSONDecodeError:
-        text, non_utf8_offset = decode_leniently(line)
-        text = text.strip("\ufeff \t\r")
-        if "\r" in text:  # lines of an old Mac's among others
-            for part in text.encode().split(b"\r"):
-                _add_line(events, number, part, cut=False)
-            return
+        text = line.decode().strip("\ufeff \t")  # files that were joined have a byte order mark each
         if is_comment(text):
             return
 
@@ -85,8 +79,6 @@ def _add_line(events: Events, number: int, line: bytes, *, cut: bool) -> None:
         except ValueError as error:
             events.unreadable(number, f"no JSON: {error}", cut=cut)
             return
-        if non_utf8_offset is not None:
-            events.text(line, number)  # adds a note about the encoding
     _add_value(events, number, event)
 
 
@@ -100,7 +92,7 @@ def _add_value(events: Events, number: int, event: Any) -> None:
 def read_json_array(file: BinaryIO) -> Events:
     """Return the events in ``file``. Problems have the number of the event, from 1, instead of a line."""
     events = Events()
-    data = utf8_of(file.read())
+    data = file.read()
     number = 0
     scanner = Scanner(events, JSON)
     opening = _OPENING.match(data)
@@ -132,7 +124,7 @@ def read_json_array(file: BinaryIO) -> Events:
             break
 
         try:
-            event = mended_json(events.text(data[position:end], number))
+            event = mended_json(data[position:end].decode())
         except ValueError as error:
             events.complain(number, f"no JSON: {error}", READABLE)
         else:

@@ -67,9 +67,9 @@ class FileWatch:
     def share_with_clients(self, folder: Path) -> None:
         """Write what the check has learned into the folder of a run, where its clients look for it."""
         if self.report.other_status:
-            (folder / OTHER_STATUS_FILE).write_text(self.report.other_status)
+            (folder / OTHER_STATUS_FILE).write_text(self.report.other_status, "utf-8")
         if self.report.unseen_status:
-            (folder / UNSEEN_STATUS_FILE).write_text(self.report.unseen_status)
+            (folder / UNSEEN_STATUS_FILE).write_text(self.report.unseen_status, "utf-8")
         if self.report.outranked:
             (folder / OUTRANKED_FILE).write_text(" ".join(self.report.outranked))
 

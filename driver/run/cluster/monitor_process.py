@@ -149,7 +149,7 @@ class MonitorProcess:
                 self._folder.control_socket, "driver", READY_TIMEOUT_S, lambda: process.poll() is None
             )
         except RaftmonError as error:
-            reason = self._log_file.read_text().strip().rpartition("raftmon monitor: ")[2]
+            reason = self._log_file.read_text(errors="replace").strip().rpartition("raftmon monitor: ")[2]
             if process.poll() is None or not reason:
                 raise
             if process.returncode == EXIT_USAGE:  # a rule that is impossible on this system: the user's to change

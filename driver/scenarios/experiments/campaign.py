@@ -23,7 +23,7 @@ from raftmon.driver.scenarios.records import AttemptResult, ExperimentSettings
 from raftmon.driver.scenarios.runner import Attempt, not_set_up, play_all, play_once
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.limits import START_S
-from raftmon.setup.util.toml_files import read_typed_text
+from raftmon.setup.util.user_text import read_user_text
 
 _LONGEST_REASON = 300
 
@@ -50,7 +50,7 @@ def run_campaign(config: CampaignConfig, say: Callable[[str], None]) -> list[Exp
     """Run the experiments, and return the results ordered by system. With ``resume``, recorded results count."""
     earlier = []
     if config.resume and config.record.exists():
-        earlier = read_csv(read_typed_text(config.record), str(config.record))
+        earlier = read_csv(read_user_text(config.record), str(config.record))
     missing = _find_missing_runs(config.experiments, config.systems, config.repeat, earlier)
     if earlier:
         say(f"{config.record} has {counted(len(earlier), 'run')}: --cut, --after and --seed apply only to new runs")

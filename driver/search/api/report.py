@@ -101,7 +101,7 @@ def script_of(api: Api, program: Program, first: int = 1, options: Mapping[str, 
         raise InputError("this system declares no scripts (Api.script), so there is no report")
 
     nodes = tuple(range(1, program.nodes + 1))
-    client = script.client or Path(inspect.getfile(type(api))).with_name("script.txt").read_text()
+    client = script.client or Path(inspect.getfile(type(api))).with_name("script.txt").read_text("utf-8")
     object_names = "ABCDEFGH"[: program.copies]  # one letter per object
     head = _HEAD.format(needs=script.needs, client=client.strip(), nodes=nodes, objects=object_names)
     if "FLAGS" in client:  # the client's code uses this variable for the servers' command line
@@ -190,7 +190,7 @@ def run_script(text: str, server: Path) -> ScriptRun:
     """Run a script in a sandbox with ``server`` on the PATH. Return its output."""
     with tempfile.TemporaryDirectory() as folder:
         script = Path(folder) / "script.py"
-        script.write_text(text)
+        script.write_text(text, "utf-8")
         install = server.parent
         environment = {
             "PATH": f"{install}:{install}/java/bin:{install}/usr/bin:/usr/local/bin:/usr/bin:/bin",

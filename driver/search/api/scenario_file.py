@@ -85,7 +85,7 @@ def play_program(stage: Stage, program: Mapping[str, Any], control: Mapping[str,
     run = ProgramRun(parsed, Nodes(stage.inner, api), "p1")
     result = run.play()
     run.disconnect()
-    (stage.inner.folder.path / "trace.txt").write_text("\n".join(result.trace))
+    (stage.inner.folder.path / "trace.txt").write_text("\n".join(result.trace), "utf-8")
 
     if not result.made and not result.failures:
         reason = run.explain_missing_object() or "nothing happened"

@@ -114,7 +114,7 @@ class ApiSession:
         folder = self.search.folder_of(candidate.number)
         try:
             folder.mkdir(parents=True, exist_ok=True)
-            (folder / "trace.txt").write_text("\n".join(candidate.result.trace))
+            (folder / "trace.txt").write_text("\n".join(candidate.result.trace), "utf-8")
         except OSError as error:
             if not is_full(error):  # the finding matters more than its trace
                 raise

@@ -10,6 +10,7 @@ from raftmon.driver.cli import main
 from raftmon.driver.histories.readers import memory_limit
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.histories.readers.timestamps import Fraction, TimeNotation, parse_time
+from raftmon.setup.errors import InputError
 
 pytestmark = pytest.mark.extended
 
@@ -47,24 +48,37 @@ SAME = [(0, "write", "rot", "ok"), (1, "read", "rot", "ok")]
         lambda text: text.replace("\n", "\r\n").encode(),
         lambda text: text.replace("\n", "\r").encode(),
         lambda text: text.replace('"rot"', "“rot”").encode() if '"process"' not in text else text.encode(),
-        lambda text: text.encode("utf-16"),
         lambda text: ("\ufeff" + text).encode(),
         lambda text: text.rstrip("\n").encode(),
         lambda text: bz2.compress(text.encode()),
         lambda text: lzma.compress(text.encode()),
     ],
-    ids=["crlf", "cr", "curly", "utf-16", "bom", "no newline", "bz2", "xz"],
+    ids=["crlf", "cr", "curly", "bom", "no newline", "bz2", "xz"],
 )
 def test_the_same_text_saved_in_another_way(tmp_path, text, change):
     assert told(tmp_path, change(text)) == SAME
 
 
 @pytest.mark.parametrize("text", [JSONL, ARRAY, EDN, LOG], ids=["jsonl", "json", "edn", "log"])
-def test_a_code_page_keeps_texts_apart(tmp_path, text):
-    (tmp_path / "h").write_bytes(text.replace("rot", "röt", 2).replace("rot", "rét").encode("cp1252"))
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-be"])
+@pytest.mark.parametrize("pack", [bytes, bz2.compress], ids=["plain", "bz2"])
+def test_another_encoding_is_refused(tmp_path, text, encoding, pack):
+    text = text.replace("rot", "röt") if encoding == "cp1252" else text
+    with pytest.raises(InputError, match=r"h is not UTF-8 text \(line \d\): save it as UTF-8"):
+        told(tmp_path, pack(text.encode(encoding)))
+
+
+def test_a_run_that_is_cut_inside_a_character_is_read_up_to_there(tmp_path):
+    call = '{"index":0,"time_ns":1,"process":0,"type":"invoke","f":"write","key":"x","value":"röt"}\n'
+    (tmp_path / "h").write_bytes((call + call.replace("invoke", "ok")).encode().rpartition(b"\xb6")[0])
     history = read_history(tmp_path / "h")
-    assert [one.value for one in history] == ["röt", "rét"]
-    assert any("not written in UTF-8" in note.sentence for note in history.notes)
+    assert [one.value for one in history] == ["röt"]
+    assert [str(problem) for problem in history.problems] == ["line 2: the last line is cut off"]
+
+
+def test_a_last_letter_in_a_code_page_is_not_taken_for_a_cut(tmp_path):
+    with pytest.raises(InputError, match="save it as UTF-8"):
+        told(tmp_path, "client,start,end,op,value\na,1,2,write,caf\nb,3,4,read,café".encode("cp1252"))
 
 
 @pytest.mark.parametrize(

@@ -42,7 +42,7 @@ def test_lone_surrogates_go_through_html_and_convert(tmp_path, capsys):
     assert main(["check", str(path), "--html", str(tmp_path / "h.html")]) == 0
     for ending in ("jsonl", "edn", "log"):
         assert main(["convert", str(path), str(tmp_path / f"h.{ending}")]) == 0
-        assert [one.value for one in read_history(tmp_path / f"h.{ending}")] == ["\ufffd"]
+        assert [one.value for one in read_history(tmp_path / f"h.{ending}")] == ["\\ud800"]
 
 
 def test_lines_that_only_together_make_an_event_are_none(tmp_path):

@@ -80,19 +80,11 @@ def test_the_same_table_saved_in_another_way_is_the_same_history(tmp_path, chang
     assert history.problems == []
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-32-be"])
-def test_encodings_that_a_file_marks_or_shows_are_read(tmp_path, encoding):
-    assert told(read(tmp_path, PLAIN, encoding)) == SAME
+def test_a_byte_order_mark_is_no_part_of_the_header(tmp_path):
+    assert told(read(tmp_path, PLAIN, "utf-8-sig")) == SAME
 
 
-def test_a_code_page_keeps_values_apart_and_is_told(tmp_path):
-    text = "process,f,value,call_ns,return_ns\n0,write,né,1,2\n1,write,nè,3,4\n2,read,né,5,6\n"
-    history = read(tmp_path, text, "cp1252")
-    assert [one.value for one in history] == ["né", "nè", "né"]
-    assert (history.notes[0].line, "read as windows-1252" in history.notes[0].sentence) == (2, True)
-
-
-@pytest.mark.parametrize("value", ["a\nb", "a\r\nb", " a", "a ", "a\n", 'say "a"', "a;b,c", "1,5"])
+@pytest.mark.parametrize("value", ["a\nb", " a", "a ", "a\n", 'say "a"', "a;b,c", "1,5"])
 def test_a_quoted_cell_keeps_its_line_ends_and_outer_spaces(tmp_path, value):
     quoted = '"' + value.replace('"', '""') + '"'
     text = f"process,f,value,call_ns,return_ns\n0,write,{quoted},1,2\n1,write,ab,3,4\n2,read ,{quoted} ,5,6\nx,y\n"

@@ -52,11 +52,10 @@ def test_one_value_that_is_no_pair_leaves_all_of_them_alone(tmp_path):
     assert _edn(tmp_path, _events((0, "invoke", "cas", "[1 2]"), (0, "ok", "cas", "[1 2]"))).operations[0].key is None
 
 
-@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-8-sig"])
-def test_wide_characters_are_read_with_and_without_a_byte_order_mark(tmp_path, encoding):
-    text = _events((0, "invoke", "write", '"röt"'), (0, "ok", "write", '"röt"'))
-    (tmp_path / "h.edn").write_bytes(text.encode(encoding))
-    assert [one.value for one in read_history(tmp_path / "h.edn")] == ["röt"]
+def test_a_nul_in_a_value_is_no_sign_of_another_encoding(tmp_path):
+    text = _events((0, "invoke", "read", "nil"), (0, "ok", "read", '"rö\0t"'))
+    (tmp_path / "h.edn").write_bytes(text.encode())
+    assert [one.value for one in read_history(tmp_path / "h.edn")] == ["rö\0t"]
 
 
 def test_a_line_that_never_ends_spoils_no_other(tmp_path):

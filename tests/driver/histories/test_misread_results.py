@@ -133,14 +133,13 @@ def test_a_folder_of_packed_histories(tmp_path, suffix, module):
     assert main(["check", str(tmp_path)]) == INVALID
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_typed_files_with_a_byte_order_mark(tmp_path, encoding):
-    (tmp_path / "faults.toml").write_text('[[fault]]\r\nname = "halves"\r\nstart = 0\r\nstop = 2\r\n', encoding)
+def test_typed_files_with_a_byte_order_mark(tmp_path):
+    (tmp_path / "faults.toml").write_text('[[fault]]\r\nname = "halves"\r\nstart = 0\r\nstop = 2\r\n', "utf-8-sig")
     (fault,) = plan_faults(str(tmp_path / "faults.toml"), fault_kind, 30)
     assert (fault.name, fault.start_s, fault.stop_s) == ("halves", 0, 2)
 
     (tmp_path / "a.csv").write_text("client,op,colour,start,end\na,write,1,1,2\na,read,1,3,4\n")
-    (tmp_path / "a.csv.read").write_text("value=colour\r\n", encoding)
+    (tmp_path / "a.csv.read").write_text("value=colour\r\n", "utf-8-sig")
     assert main(["check", str(tmp_path / "a.csv")]) == VALID
 
 

@@ -54,4 +54,4 @@ def test_most_lines_go_the_quick_way_and_are_no_edn() -> None:
     event = {"index": 0, "process": 3, "f": "read", "key": "k0", "type": "invoke", "value": None, "time_ns": 137}
     assert cells.quickly_json(repr(event)) == event
     assert cells.quickly_json(as_javascript(event)) == event
-    assert detect(as_javascript(event).encode()) == "jsonl"
+    assert detect(as_javascript(event)) == "jsonl"

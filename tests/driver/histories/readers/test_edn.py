@@ -54,5 +54,5 @@ def test_what_came_before_an_error_is_given():
     assert found[0] == {"a": 1}
 
 
-def test_surrogates_are_joined_and_a_lone_one_is_replaced():
-    assert values('"\\ud83d\\ude00" "\\ud800x" \\ud800') == ["\U0001f600", "\ufffdx", "\ufffd"]
+def test_surrogates_are_joined_and_lone_ones_stay_distinct():
+    assert values('"\\ud83d\\ude00" "\\ud800x" \\ud801') == ["\U0001f600", "\\ud800x", "\\ud801"]

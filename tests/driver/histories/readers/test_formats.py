@@ -30,7 +30,7 @@ from tests.support import shared
     ],
 )
 def test_a_format_is_recognised_by_how_a_file_begins(head, name):
-    assert detect(head) == name
+    assert detect(head.decode()) == name
 
 
 def made(seed, **options):
@@ -107,7 +107,8 @@ def test_hosts_that_write_in_turns_need_no_remark(tmp_path):
     [
         (None, "cannot be read"),
         (b"no history at all\n", "it contains no history events"),
-        (b"\x00\xff" * 50, "it contains no history events"),
+        (b"\x00\xff" * 50, "is not UTF-8 text"),
+        (b"\x01\x02" * 50, "it contains no history events"),
         (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1 a workbook", r"old Excel workbook \(.xls\): save the sheet as CSV"),
     ],
 )
