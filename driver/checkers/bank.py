@@ -5,6 +5,8 @@ This is Jepsen's ``bank``. Operations: ``f="transfer"``, ``value`` ``{"from": a,
 …, as in older tests of Jepsen). Transfers that are called ``insert``, ``update`` and ``delete`` open and close
 accounts, which may then be overdrawn (YugabyteDB's ``bank-improved``).
 
+A run's final read has ``extra`` ``{"opening_balance": n}``. Its balances must be those that the transfers lead to.
+
 A ledger (Stolon's) has no reads: ``f="transfer"``, ``key`` the account, ``value`` the amount paid in, negative for a
 withdrawal. A withdrawal must fail if the account does not have the amount.
 """
@@ -29,7 +31,8 @@ class Bank:
     the wrong read may be reported as the right one.
 
     Anomalies: *wrong-total*, *negative-balance* (unless ``negative_allowed``), *nil-balance*, *missing-account*,
-    *unexpected-account*, *unreadable*, *double-spend* (in a ledger). ``details``: ``total``, ``accounts``, ``reads``.
+    *unexpected-account*, *unreadable*, *lost-transfer* (in a final read), *double-spend* (in a ledger). ``details``:
+    ``total``, ``accounts``, ``reads``.
     """
 
     name = "bank"
@@ -71,6 +74,7 @@ class Bank:
             overdrawn = {account: balance for account, balance in balances.items() if balance < 0}
             if overdrawn and not self._negative_allowed and not accounts_change:
                 findings.add("negative-balance", f"overdrawn: {_format_balances(overdrawn)}", [operation])
+            _check_final_balances(operation, balances, history, findings)
 
         if reads:
             good = f"each of {len(reads):,} reads shows the whole of {total}"
@@ -106,6 +110,39 @@ def _check_accounts(read: Operation, balances: dict[str, Any], accounts: set[str
     if empty:
         findings.add("nil-balance", f"a read shows no balance for {', '.join(empty)}", [read])
     return not (missing or unexpected or empty)
+
+
+def _check_final_balances(read: Operation, balances: dict[str, Any], history: History, findings: Findings) -> None:
+    """Check that each balance of a final read results from all acknowledged transfers, and some of unknown outcome.
+
+    A lost transfer leaves the total as it was, so no other check finds it.
+    """
+    opening_balance = (read.extra or {}).get("opening_balance")
+    # An earlier workload of a test may have opened the accounts with another balance.
+    if opening_balance is None or opening_balance * len(balances) != sum(balances.values()):
+        return
+
+    possible = {account: {opening_balance} for account in balances}
+    last_transfers: dict[str, Operation] = {}
+    for transfer in history.operations:
+        if transfer.f != "transfer" or transfer.failed or transfer.call_ns > read.end_ns:
+            continue
+        is_certain = transfer.ok and transfer.end_ns < read.call_ns
+        amount = transfer.value["amount"]
+        for account, change in ((transfer.value["from"], -amount), (transfer.value["to"], amount)):
+            if account not in possible:
+                continue
+            changed = {balance + change for balance in possible[account]}
+            possible[account] = changed if is_certain else changed | possible[account]
+            last_transfers[account] = transfer
+
+    for account, balance in balances.items():
+        if balance not in possible[account]:
+            nearest = min(possible[account], key=lambda expected: abs(expected - balance))
+            sentence = f"{account} holds {balance} at the end, but its transfers lead to {nearest}"
+            involved = [last_transfers[account], read] if account in last_transfers else [read]
+            findings.add("lost-transfer", sentence, involved)
+            return
 
 
 def _check_ledger(history: History, findings: Findings) -> int:

@@ -12,6 +12,7 @@ Operations, with leases identified by id:
 - ``f="read"``, ``key`` a key, ``value`` the value found, or null if the key does not exist;
 - any of them, ``extra`` ``{"term": t}``: the Raft term of the response;
 - ``f="write"`` or ``f="delete"`` of a key detaches it from its lease, so the key is not checked after that.
+  If the key never had a lease, a run's final read of it must find its last write.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from typing import Any
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings, milliseconds
 from raftmon.driver.histories.history import NEVER, History, freeze, is_number
-from raftmon.driver.histories.operation import Operation
+from raftmon.driver.histories.operation import LAST_READS, Operation
 
 SECOND_NS = 1_000_000_000
 _ELECTION_TIMEOUT_S = 2.0  # assumed unless a grant states a longer one
@@ -186,7 +187,8 @@ class Lease:
 
     Anomalies: *gone-while-alive*, *outlives* (read long after the lease's latest possible end), *survives-revoke*,
     *expired-early* (a response found no lease although it was alive), *alive-after-revoke*, *left-too-long* (more time
-    remains than was granted), *resurrected* (a missing key reappeared without a write), *duplicate-lease*.
+    remains than was granted), *resurrected* (a missing key reappeared without a write), *duplicate-lease*,
+    *lost-write* (a final read misses a write of a key without a lease).
     """
 
     name = "lease"
@@ -200,6 +202,8 @@ class Lease:
         leases = _replay_leases(history.operations, findings)
         lateness = _Lateness(history.operations, self._grace_s)
         reads = sum(_check_key(operations, leases, lateness, findings) for operations in history.by_key().values())
+        for operations in history.by_key().values():
+            _check_unleased_key(operations, findings)
         unknown = None if reads else "no key under a lease was read"
         if lateness.unproven:
             unknown = (
@@ -318,3 +322,24 @@ def _check_key(
             sentence = f"{key} was there {late} after the last possible end of its lease {name}"
             findings.add("outlives", sentence, [attach, lease.renewal, read], key=key)
     return len(reads)
+
+
+def _check_unleased_key(operations: Sequence[Operation], findings: Findings) -> None:
+    """Check that the final reads of a key without a lease return a value that may be its last.
+
+    Leases may have ended by then, so only these keys show that the last writes of a run are lost.
+    """
+    if any(operation.f not in ("read", "write") for operation in operations):
+        return
+    writes = [operation for operation in operations if operation.f == "write" and not operation.failed]
+    for read in operations:
+        if read.process not in LAST_READS or not read.ok:
+            continue
+        acknowledged = [write for write in writes if write.ok and write.end_ns < read.call_ns]
+        if not acknowledged:
+            continue
+        last = max(acknowledged, key=lambda write: write.call_ns)
+        possible = {freeze(write.value) for write in writes if write.end_ns >= last.call_ns}
+        if freeze(read.value) not in possible:
+            sentence = f"{read.key} was {read.value!r} at the end, although a write of {last.value!r} was acknowledged"
+            findings.add("lost-write", sentence, [last, read], key=read.key)

@@ -1,8 +1,8 @@
 """The last phase of a run: after the heal, what is stored is read through every voter, and the stores are compared.
 
 A write that was acknowledged and lost would otherwise only show if some client happened to read its key again. Which
-calls these are is the workload's to say (``last_calls``); one that has none is left alone. What no node answered is
-asked for again while there is time: a cluster may need some seconds to serve after a heal.
+calls these are is the workload's to say (``last_calls``, ``reads_of_used_keys``); one that has none is left alone. What
+no node answered is asked for again while there is time: a cluster may need some seconds to serve after a heal.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import hashlib
+import re
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -22,6 +23,7 @@ import orjson
 
 from raftmon.adapters.base import Client, Definite, open_client
 from raftmon.adapters.capabilities import Hash, Inspect, capability
+from raftmon.adapters.hooks import hooks as adapter_hooks
 from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.stores_agree import differing_keys
 from raftmon.driver.histories.event_writer import EventWriter
@@ -43,6 +45,7 @@ MOST_S = 15.0
 
 _KEY = b'"key":'  # as EventWriter writes them
 _VALUE = b',"value":'
+_APPENDED_KEY = re.compile(rb'\["append",("[^"]*"),')  # of a transaction's micro-operation
 _LONGEST_ERROR = 200
 """So much of a server's own words, which may fill a page, fits a sentence; the history has them whole."""
 _PROGRESS_S = 4.0
@@ -71,16 +74,16 @@ def read_back(
     """
     history = (folder or cluster.folder).history
     nodes = cluster.list_voters()
-    if not nodes or not (last_calls := hooks(workload).last_calls()):
+    if not nodes or not (calls := list(enumerate(list_final_calls(workload, history)))):
         return FinalReads()
 
-    calls = list(enumerate(_skip_unused_keys(last_calls, history)))
     is_shuffled = len(calls) > _MOST_CALLS_IN_ORDER
     if is_shuffled:
         (random or Random(0)).shuffle(calls)
         say(f"final reads: up to {len(calls):,} through each node, for at most {most_s:g} s")
 
-    lagging = await_settled(cluster, most_s)
+    # Each promise that replaces linearizable registers allows stale reads.
+    lagging = await_settled(cluster, most_s, may_be_stale="register" in adapter_hooks(cluster.adapter).promises)
     deadline = time.monotonic() + most_s
     events = EventWriter(history, FIRST_PROCESS)
     readers = _make_readers(cluster, workload, events, op_timeout_s, lagging)
@@ -149,18 +152,38 @@ def _refuse_stale_node(node: str) -> Client:
     raise Definite(f"{node} has not applied the last write")
 
 
-def _skip_unused_keys(calls: Sequence[Call], history: Path) -> Sequence[Call]:
-    """Return the calls without reads of keys that no client used, because a slow system needs the time for the others.
+def list_final_calls(workload: Workload, history: Path) -> list[Call]:
+    """Return the calls that read all that a workload has stored during this history.
 
-    All are returned if some events have no key, as those of transactions.
+    Keys that no client used are left out, because a slow system needs the time for the others. That is not possible if
+    some events have no key.
     """
+    declared = hooks(workload)
+    spelled_keys = _collect_spelled_keys(history)
+    calls = declared.last_calls()
+    if b"null" not in spelled_keys:
+        calls = [call for call in calls if call.f != "read" or orjson.dumps(call.key) in spelled_keys] or calls
+
+    keys = []
+    for spelled_key in spelled_keys:
+        with contextlib.suppress(orjson.JSONDecodeError):  # a line that a killed client or a full disk cut off
+            keys.append(orjson.loads(spelled_key))
+    return [*calls, *declared.reads_of_used_keys([key for key in keys if isinstance(key, str)])]
+
+
+def _collect_spelled_keys(history: Path) -> dict[bytes, None]:
+    """Return the JSON of each key of a history, in the order of first use. That includes lists in transactions."""
+    keys: dict[bytes, None] = {}
+    if not history.exists():
+        return keys
     with history.open("rb") as lines:
-        # Cut out the JSON between the labels "key" and "value", which is faster than parsing each line.
-        keys = {line.partition(_KEY)[2].partition(_VALUE)[0] for line in lines}
-    if not keys or b"null" in keys:
-        return calls
-    useful_calls = [call for call in calls if call.f != "read" or orjson.dumps(call.key) in keys]
-    return useful_calls or calls
+        for line in lines:
+            # Cut out the JSON between the labels "key" and "value", which is faster than parsing each line.
+            key, _, value = line.partition(_KEY)[2].partition(_VALUE)
+            keys[key] = None
+            if key == b"null":
+                keys.update(dict.fromkeys(_APPENDED_KEY.findall(value)))
+    return keys
 
 
 def _list_unanswered(calls: Sequence[tuple[int, Call]], readers: Sequence[_NodeReader]) -> list[tuple[int, Call]]:

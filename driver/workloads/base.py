@@ -161,6 +161,12 @@ def read_before_write(read: Callable[[Any], Any], what: Any, words: str) -> Any:
         raise Definite(f"{words} could not be read: {error}") from error
 
 
+def read_own_keys(used_keys: Sequence[str], own_keys: Sequence[str]) -> list[Call]:
+    """Return a read of each of a workload's ``own_keys`` that was used."""
+    used = set(used_keys)
+    return [Call("read", key, None) for key in own_keys if key in used]
+
+
 def slot_random(seed: str, slot: int) -> Random:
     """Return the only source of randomness of a slot."""
     return Random(f"{seed}/{slot}")
@@ -174,6 +180,8 @@ class WorkloadHooks:
     """``prepare(client)`` is called by slot 0 before the others start, and repeated until it succeeds."""
     last_calls: Callable[[], list[Call]] = list
     """Returns calls that are executed through every node after the faults have healed."""
+    reads_of_used_keys: Callable[[Sequence[str]], list[Call]] = lambda keys: []
+    """Returns further last calls, for a workload that takes new keys as it goes. It gets all keys of the history."""
     unpacked: Callable[[Any], Any] = lambda value: value
     """Returns the history's value for one that was written to the system."""
     pause_ms: Callable[[Call], float] = lambda call: 0.0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from itertools import count
@@ -59,6 +60,10 @@ class LeaseWorkload(WithParameters):
     def slot(self, slot: int, slots: int, random: Random) -> LeasePlan:
         """Return the generator of one slot."""
         return LeasePlan(self, slot, slots, random)
+
+    def reads_of_used_keys(self, keys: Sequence[str]) -> list[Call]:
+        """Return a read of each key that was used, with or without a lease."""
+        return [Call("read", key, None) for key in keys if re.fullmatch(r"(leases?|alive)-[\d-]+", key)]
 
     def pause_ms(self, call: Call) -> float:
         """Return the pause before every operation, because leases depend on time."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from itertools import count, groupby
 from random import Random
 from typing import Any
@@ -22,7 +22,7 @@ from raftmon.adapters.capabilities import (
     WatchResponses,
 )
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.workloads.base import Call, OperationResult, Plan, WithParameters, key_chooser
+from raftmon.driver.workloads.base import Call, OperationResult, Plan, WithParameters, key_chooser, read_own_keys
 from raftmon.driver.workloads.values import AppendWorkload, RegisterWorkload
 from raftmon.setup.errors import InputError
 
@@ -277,7 +277,8 @@ class WatchWorkload(WithParameters):
 
         self._slow_share = slow
         self._slow_s = slow_ms / 1000
-        self._choose_key = key_chooser([f"{PREFIX}{number}" for number in range(keys)], choice, skew)
+        self._key_names = [f"{PREFIX}{number}" for number in range(keys)]
+        self._choose_key = key_chooser(self._key_names, choice, skew)
         self._session_s = session_s
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
@@ -297,10 +298,16 @@ class WatchWorkload(WithParameters):
         """Return one watch of everything from the first revision on."""
         return [watch_call(1)]
 
+    def reads_of_used_keys(self, keys: Sequence[str]) -> list[Call]:
+        """Return a read of each key that was written, because a watch does not show that its last changes are lost."""
+        return read_own_keys(keys, self._key_names)
+
     def perform(self, client: Any, call: Call) -> Any:
         """Run one call. If the connection breaks during a watch, return the responses received so far."""
         if call.f == "watch":
             return run_watch_session(client, call, self._session_s)
+        if call.f == "read":
+            return client.read(call.key)
         client.write(call.key, call.value)
         return OperationResult(call.value, {"revision": client.revision})
 
@@ -611,8 +618,12 @@ class MixedWorkload(WithParameters):
         return Plan(next_call, learn)
 
     def last_calls(self) -> list[Call]:
-        """Return the last calls of all kinds."""
-        return [*self._registers.last_calls(), *self._lists.last_calls(), watch_call(1)]
+        """Return a read of every register, and one watch of everything."""
+        return [*self._registers.last_calls(), watch_call(1)]
+
+    def reads_of_used_keys(self, keys: Sequence[str]) -> list[Call]:
+        """Return reads of every list that was used."""
+        return self._lists.reads_of_used_keys(keys)
 
     def perform(self, client: Any, call: Call) -> Any:
         """Execute one call. The results of changes have their revision, so that watches can be compared with them."""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
 from itertools import accumulate, count
 from random import Random
 from typing import Any
@@ -19,6 +20,7 @@ from raftmon.driver.workloads.base import (
     WithParameters,
     key_chooser,
     read_before_write,
+    read_own_keys,
 )
 from raftmon.setup.errors import InputError
 
@@ -120,7 +122,6 @@ class RegisterWorkload(WithParameters):
 
 MAX_PAYLOAD_BYTES = 1_000_000
 _FILL = "-"
-_LAST_KEYS = 1_000
 
 
 class UniformWorkload(WithParameters):
@@ -165,9 +166,9 @@ class UniformWorkload(WithParameters):
             key = self._choose_key(random.random())
             yield Call("write", key, next(values)) if is_write else Call("read", key, None)
 
-    def last_calls(self) -> list[Call]:
-        """Return a read of every key, or of the first thousand if there are more."""
-        return [Call("read", key, None) for key in self._key_names[:_LAST_KEYS]]
+    def reads_of_used_keys(self, keys: Sequence[str]) -> list[Call]:
+        """Return a read of each of this workload's keys that was used."""
+        return read_own_keys(keys, self._key_names)
 
     def perform(self, client: Any, call: Call) -> Any:
         """Execute one call, and return its result."""
@@ -403,9 +404,10 @@ class AppendWorkload(WithParameters):
 
         return Plan(transaction, learn)
 
-    def last_calls(self) -> list[Call]:
-        """Return reads of the first lists, which are complete by then."""
-        return [Call("txn", None, [["r", f"a{number}", None]]) for number in range(self._keys)]
+    def reads_of_used_keys(self, keys: Sequence[str]) -> list[Call]:
+        """Return transactions that read every list that was used. A long run has thousands, so each reads several."""
+        reads = [["r", key, None] for key in keys if re.fullmatch(r"a\d+", key)]
+        return [Call("txn", None, reads[start : start + self._most]) for start in range(0, len(reads), self._most)]
 
     def perform(self, client: Any, call: Call) -> Any:
         """Execute one transaction, and return its result."""
@@ -478,13 +480,13 @@ class BankWorkload(WithParameters):
             must_be_done("transact", client.transact(balances, dict.fromkeys(self._accounts, self._balance)))
 
     def last_calls(self) -> list[Call]:
-        """Return one read of all accounts."""
-        return [Call("read", None, None)]
+        """Return one read of all accounts. It has the opening balance, so that the checker can add up the transfers."""
+        return [Call("read", None, None, given={"opening_balance": self._balance})]
 
     def perform(self, client: Any, call: Call) -> Any:
         """Read all balances, or transfer an amount if neither account changes meanwhile."""
         if call.f == "read":
-            return client.read_many(self._accounts)
+            return OperationResult(client.read_many(self._accounts), extra=call.given)
 
         source, target, amount = (call.value[name] for name in ("from", "to", "amount"))
         before = read_before_write(client.read_many, [source, target], "the accounts")

@@ -126,7 +126,7 @@ def _read_of(transaction: Transaction, key: Any) -> str:
     return next((show(value) for f, name, value in transaction.micro if f == READ and name == key), "?")
 
 
-_BASIC = {"G0", "duplicate-elements", "garbage-read", "cyclic-versions"}
+_BASIC = {"G0", "duplicate-elements", "garbage-read", "cyclic-versions", "lost-append"}
 _COMMITTED = _BASIC | {"G1a", "G1b", "G1c", "dirty-update", "incompatible-order", "future-read"}
 _VIEW = _COMMITTED | {"G-single", "lost-update"}
 _REPEATABLE = _VIEW | {"G-nonadjacent", "G2-item"}

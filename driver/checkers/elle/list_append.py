@@ -15,6 +15,7 @@ from typing import Any
 
 from raftmon.driver.checkers.elle.graph import EdgeKind, Edges
 from raftmon.driver.checkers.elle.transactions import APPEND, Anomalies, Transaction, TransactionIndex, show
+from raftmon.driver.histories.operation import LAST_READS
 
 
 @dataclass(slots=True)
@@ -36,7 +37,7 @@ def analyse_list_append(transactions: TransactionIndex, anomalies: Anomalies) ->
     """Add the anomalies without a cycle to ``anomalies``, and return the dependencies.
 
     Names: duplicate-appends (a broken assumption, not an anomaly), internal, future-read, duplicate-elements,
-    incompatible-order, garbage-read, G1a, G1b, dirty-update, lost-update.
+    incompatible-order, garbage-read, G1a, G1b, dirty-update, lost-update, lost-append.
     """
     edges = Edges()
     for name, key in _collect_keys(transactions, anomalies).items():
@@ -45,6 +46,7 @@ def analyse_list_append(transactions: TransactionIndex, anomalies: Anomalies) ->
         _report_uncommitted_reads(name, key, anomalies)
         _report_dirty_updates(name, key, anomalies)
         _report_lost_updates(name, key, transactions, anomalies)
+        _report_lost_appends(name, key, transactions, anomalies)
         _add_dependencies(name, key, transactions, edges)
     return edges
 
@@ -196,6 +198,20 @@ def _report_lost_updates(name: Any, key: _KeyHistory, transactions: TransactionI
         if len(group) > 1:
             sentence = f"{len(group):,} transactions read {show(name)} as {show(value)}, and each appended to it"
             anomalies.add("lost-update", sentence, tuple(group[:5]), key=name)
+
+
+def _report_lost_appends(name: Any, key: _KeyHistory, transactions: TransactionIndex, anomalies: Anomalies) -> None:
+    """Report a run's final read that lacks an acknowledged element. Even levels with stale reads forbid a loss."""
+    for number, value in key.reads:
+        read = transactions.live[number].operation
+        if read.process not in LAST_READS:
+            continue
+        elements = set(value)
+        for element, writer in key.writer.items():
+            if element not in elements and transactions.live[writer].operation.end_ns < read.call_ns:
+                sentence = f"read {show(name)} as {show(value)} at the end, without the acknowledged {show(element)}"
+                anomalies.add("lost-append", sentence, (writer, number), key=name)
+                return
 
 
 def _add_dependencies(name: Any, key: _KeyHistory, transactions: TransactionIndex, edges: Edges) -> None:

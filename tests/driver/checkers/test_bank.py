@@ -7,7 +7,7 @@ import pytest
 from raftmon.driver.checkers.bank import Bank
 from raftmon.driver.checkers.base import Valid
 from tests.driver.checkers.judging import assert_agrees, cases
-from tests.driver.checkers.making import found, history, op
+from tests.driver.checkers.making import FAIL, INFO, OK, found, history, op
 
 
 def run(rng, transfers):
@@ -72,3 +72,24 @@ def test_overdrawing_may_be_allowed():
 
 def test_without_a_read_nothing_is_known():
     assert Bank(10).check(history()).valid is Valid.UNKNOWN
+
+
+@pytest.mark.parametrize(
+    ("outcome", "call", "possible"),
+    [(OK, 2, {5}), (FAIL, 2, {7}), (INFO, 2, {5, 7}), (OK, 11, {5, 7}), (OK, 30, {7})],
+    ids=["acknowledged", "refused", "unknown", "concurrent", "later"],
+)
+def test_a_final_balance_results_from_the_transfers_that_may_have_happened(outcome, call, possible):
+    def is_valid(balance):
+        operations = [
+            op(0, "transfer", {"from": "a", "to": "b", "amount": 3}, 0, 1),
+            op(0, "transfer", {"from": "a", "to": "b", "amount": 2}, call, call + 1, outcome=outcome),
+            op(1, "read", {"a": balance, "b": 20 - balance}, 10, 20, opening_balance=10),
+        ]
+        return Bank().check(history(*operations)).valid is Valid.YES
+
+    assert set(filter(is_valid, range(21))) == possible
+
+
+def test_accounts_that_were_opened_with_another_balance_are_not_added_up():
+    assert Bank().check(history(op(0, "read", {"a": 7, "b": 7}, 0, 1, opening_balance=10))).valid is Valid.YES

@@ -8,21 +8,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-import orjson
 import pytest
 
-from raftmon.adapters.base import Definite
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.workloads.base import OperationResult, hooks, slot_random
-from raftmon.driver.workloads.registry import WORKLOADS, workload
+from raftmon.driver.workloads.registry import WORKLOADS
+from tests.driver.workloads.fake_run import SLOTS, FakeRun, verdicts
 from tests.driver.workloads.fake_store import FakeStore
 
 pytestmark = pytest.mark.extended
 
-SLOTS = 4
 QUICK: dict[str, dict[str, Any]] = {"lease": {"pause_ms": 0.0}, "lock": {"hold_ms": 0.0}}
 
 
@@ -34,44 +29,13 @@ def record(
     rounds: int = 60,
     make: type[FakeStore] = FakeStore,
 ):
-    """Let the slots take turns on one store, one operation at a time, as a history file."""
-    work = workload(name, parameters)
-    store = make()
-    clients = [store.peer() for _ in range(SLOTS)]
-    plans = [work.slot(slot, SLOTS, slot_random("seed", slot)) for slot in range(SLOTS)]
-    hooks(work).prepare(clients[0])
-    events: list[dict[str, Any]] = []
-
-    def event(process: int, kind: str, call, value: Any, **more: Any) -> None:
-        at = len(events)
-        base = {"index": at, "time_ns": at * 1000, "process": process, "type": kind, "f": call.f, "key": call.key}
-        events.append({**base, "value": value, "node": "n1", "host": "c1", **more})
-
-    def do(process: int, call, client: FakeStore, observe: Callable[..., None]) -> None:
-        event(process, "invoke", call, call.value)
-        try:
-            done = work.perform(client, call)
-        except Definite as error:
-            event(process, "fail", call, call.value, error=str(error))
-            observe(call, Outcome.FAIL, error.seen)
-            return
-        told = done if isinstance(done, OperationResult) else OperationResult(done)
-        call = call._replace(key=call.key if told.key is None else told.key)
-        event(process, "ok", call, told.value, **(told.extra or {}))
-        observe(call, Outcome.OK, told.value)
-
+    """Return the history of some rounds of all slots, and of the final reads. ``spoil`` follows each round."""
+    run = FakeRun(name, parameters, make())
     for turn in range(rounds):
-        for slot in range(SLOTS):
-            do(slot, plans[slot].next(), clients[slot], plans[slot].observe)
-        spoil(store, turn)
-    for call in hooks(work).last_calls():
-        do(1000, call, clients[0], lambda *_: None)
-    path.write_bytes(b"".join(orjson.dumps(one, option=orjson.OPT_APPEND_NEWLINE) for one in events))
-    return read_history(path)
-
-
-def verdicts(name: str, history) -> dict[str, Valid]:
-    return {checker.name: checker.check(history).valid for checker in checkers_for(name)}
+        for _ in range(SLOTS):
+            run.step()
+        spoil(run.store, turn)
+    return run.finish(path)
 
 
 @pytest.mark.parametrize("name", list(WORKLOADS))

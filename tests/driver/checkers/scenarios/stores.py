@@ -5,6 +5,7 @@ from raftmon.driver.checkers.lease import Lease
 from raftmon.driver.checkers.lock import Lock
 from raftmon.driver.checkers.set_full import SetFull
 from raftmon.driver.checkers.stores_agree import StoresAgree
+from raftmon.driver.histories.operation import LAST_READS
 from tests.driver.checkers.making import FAIL, op, steps
 from tests.driver.checkers.scenarios.scenario import scenario
 
@@ -37,6 +38,12 @@ BANKS = [
     scenario("missing-account", "An account is not there.", op(0, "read", {"a": 10}, 0, 1)),
     scenario("unexpected-account", "An account that was never opened.", op(0, "read", {"a": 5, "b": 5, "c": 0}, 0, 1)),
     scenario("unreadable", "A read that is not a mapping of accounts to numbers.", op(0, "read", "all", 0, 1)),
+    scenario(
+        "lost-transfer",
+        "The balances of a run's final read are not those that its transfers lead to.",
+        op(0, "transfer", {"from": "a", "to": "b", "amount": 2}, 0, 1),
+        op(LAST_READS.start, "read", {"a": 5, "b": 5}, 2, 3, opening_balance=5),
+    ),
 ]
 
 
@@ -101,6 +108,11 @@ LEASES = [
     ),
     lease("resurrected", "A key that was gone came back without a write.", 1, "1 read @2000-2001; 1 read 1 @2002-2003"),
     lease("duplicate-lease", "Two leases have the same id.", 10, "1 grant 10 @4-5; 1 read 1 @6-7"),
+    scenario(
+        "lost-write",
+        "A run's final read missed the last write of a key without a lease.",
+        *steps(f"0 write 1; 0 write 2; {LAST_READS.start} read 1", key="other"),
+    ),
 ]
 
 

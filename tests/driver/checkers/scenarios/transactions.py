@@ -1,6 +1,7 @@
 """Anomalies of transactions on lists, and the one that only registers have."""
 
 from raftmon.driver.checkers.elle.checker import ListAppend, RwRegister
+from raftmon.driver.histories.operation import LAST_READS
 from tests.driver.checkers.making import FAIL, op
 from tests.driver.checkers.scenarios.scenario import scenario
 
@@ -102,6 +103,14 @@ LISTS = [
         txn(1, 2, 3, "r x 1 1"),
     ),
     scenario("garbage-read", "Garbage read: an element that no client appended.", txn(0, 0, 1, "r x 9")),
+    scenario(
+        "lost-append",
+        "Lost append: a run's final read lacks an acknowledged element. Every level forbids it.",
+        txn(0, 0, 1, "a x 1"),
+        txn(LAST_READS.start, 2, 3, "r x"),
+        also=["G-single-realtime"],
+        checker=lambda: ListAppend("snapshot-isolation"),
+    ),
 ]
 
 # name, what it means, and operations as a function of the process of the later one
