@@ -186,7 +186,7 @@ class WorkloadHooks:
     """Returns the history's value for one that was written to the system."""
     pause_ms: Callable[[Call], float] = lambda call: 0.0
     """How long a slot waits before a call. The pause is between operations, so it is not part of any latency or
-    interval. It is ignored if operations start at given times (``--rate``)."""
+    interval. With ``--rate``, a long pause postpones the slot's schedule."""
     verbs: Mapping[str, str] = field(default_factory=dict)
     """Methods of the client that the workload calls -> the workload's option that must be 0 to avoid them."""
     optional: Mapping[type, str] = field(default_factory=dict)

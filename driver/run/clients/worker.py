@@ -359,17 +359,33 @@ class ClientThread(threading.Thread):
                 time.sleep(backoff_s)
 
     def _open_loop(self, arrivals: Iterator[int]) -> None:
-        """Start operations at the given times, in ns after the beginning."""
-        dues_ns = (self._start_signal.begin_ns + after_ns for after_ns in arrivals)
-        self._next_due_ns = next(dues_ns, None)
+        """Start operations at the given times, in ns after the beginning.
+
+        A workload's pause that outlasts such a time postpones all later ones, because it is no backlog of the system.
+        """
+        origin_ns = self._start_signal.begin_ns
+
+        def take_due_ns() -> int | None:
+            after_ns = next(arrivals, None)
+            return None if after_ns is None else origin_ns + after_ns
+
+        self._next_due_ns = take_due_ns()
         while (due_ns := self._next_due_ns) is not None:
-            if due_ns >= self._start_signal.deadline_ns or not self._start_signal.sleep_until(due_ns):
+            call = self._plan.next()
+            now_ns = time.monotonic_ns()
+            ready_ns = now_ns + round(self._hooks.pause_ms(call) * 1e6)
+            postponed_ns = max(0, ready_ns - max(now_ns, due_ns))
+            origin_ns += postponed_ns
+            self._next_due_ns = due_ns = due_ns + postponed_ns
+
+            start_ns = max(due_ns, ready_ns)
+            if start_ns >= self._start_signal.deadline_ns or not self._start_signal.sleep_until(start_ns):
                 break
             now_ns = time.monotonic_ns()
             if now_ns >= self._start_signal.deadline_ns:
                 break
-            self._next_due_ns = next(dues_ns, None)
-            self._execute(self._plan.next(), now_ns, due_ns)
+            self._next_due_ns = take_due_ns()
+            self._execute(call, now_ns, due_ns)
 
     def _execute(self, call: Call, call_ns: int, due_ns: int | None) -> bool:
         """Execute one operation. Return whether the node served it (a cas that found another value counts)."""

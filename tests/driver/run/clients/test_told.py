@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import time
 
 import pytest
@@ -50,19 +51,23 @@ class Store(FakeStore):
         pass
 
 
-def work(tmp_path, name, store, slot=0, **parameters):
+def work(tmp_path, name, store, slot=0, arrivals=None, **parameters):
     start_signal = StartSignal()
     store.start_signal = start_signal
     made = workload(name, parameters)
-    worker, written = one_worker(tmp_path / "history.jsonl", made, lambda: store, start_signal, slot=slot, slots=2)
-    start_signal.open(0, time.monotonic_ns() + 60_000_000_000)
+    worker, written = one_worker(
+        tmp_path / "history.jsonl", made, lambda: store, start_signal, slot=slot, slots=2, arrivals=arrivals
+    )
+    start_signal.open(time.monotonic_ns(), time.monotonic_ns() + 60_000_000_000)
     worker.run()
     return worker, written()
 
 
-def test_a_pause_lies_between_operations_and_not_in_one(tmp_path):
+@pytest.mark.parametrize("has_rate", [False, True])
+def test_a_pause_lies_between_operations_and_not_in_one(tmp_path, has_rate):
     pause_ms = 20.0
-    _worker, events = work(tmp_path, "lease", Store(), pause_ms=pause_ms)
+    arrivals = itertools.count(step=1_000_000) if has_rate else None
+    _worker, events = work(tmp_path, "lease", Store(), arrivals=arrivals, pause_ms=pause_ms)
     assert len(events) >= 10
     returned_ns = None
     for event in events:
@@ -70,6 +75,12 @@ def test_a_pause_lies_between_operations_and_not_in_one(tmp_path):
             assert returned_ns is None or event["time_ns"] - returned_ns >= pause_ms * 1e6
         else:
             returned_ns = event["time_ns"]
+
+
+def test_a_pause_postpones_the_schedule_so_that_it_counts_as_no_latency(tmp_path):
+    _worker, events = work(tmp_path, "lease", Store(), arrivals=itertools.count(step=1_000_000), pause_ms=20.0)
+    dues_ns = [event["due_ns"] for event in events if event["type"] == "invoke"]
+    assert min(later - earlier for earlier, later in itertools.pairwise(dues_ns)) >= 20_000_000
 
 
 def test_an_ok_event_bears_what_was_told_beside_the_value(tmp_path):
