@@ -3,11 +3,11 @@
 Operation ``transact`` (see ``TxnWorkload``), field ``revision``. Each transaction that changed
 something has its own revision. Any other transaction shows the state at its revision. Anomalies: *comparison* (the
 state does not lead to the branch that was taken), *read* (a get, or the count of a delete, differs from the state),
-*unexplained-revision* (no transaction can have made it), and those of ``revision_log.py``.
+and those of ``revision_log.py``.
 
-A transaction of unknown outcome may have made any missing revision. The keys that it names are then UNKNOWN until they
-are read or deleted. Sources: etcd, "KV API guarantees"; its ``applyTxn`` for the order of steps. A comparison of the
-value of a missing key is false.
+A revision may be missing, because a change of any other key has one too. A transaction of unknown outcome may also have
+made it. The keys that it names are then UNKNOWN until they are read or deleted. Sources: etcd, "KV API guarantees"; its
+``applyTxn`` for the order of steps. A comparison of the value of a missing key is false.
 """
 
 from __future__ import annotations
@@ -247,22 +247,14 @@ class Branches:
 
 
 def _replay_all(transactions: list[_Transaction], indefinite: list[Operation], findings: Findings) -> None:
-    """Replay transactions in order. A gap between their revisions must be due to transactions of unknown outcome."""
+    """Replay transactions in order. A gap between their revisions may be due to transactions of unknown outcome."""
     state = State(findings)
     newest = 0
     for transaction in transactions:
         state.operation = transaction.operation
         expected_revision = newest + 1 if transaction.changes else newest
-        missing = transaction.revision - expected_revision
-        if missing > 0:
+        if transaction.revision > expected_revision:
             possible = [operation for operation in indefinite if operation.call_ns < transaction.operation.end_ns]
-            if newest and missing > len(possible):
-                sentence = (
-                    f"{missing:,} revisions are missing before {transaction.revision}, "
-                    f"and {len(possible):,} transactions of unknown outcome can have made them"
-                )
-                findings.add("unexplained-revision", sentence, [transaction.operation, *possible[:3]])
-
             # Any of them may have run, so the keys that they change become unknown.
             for operation in possible:
                 for step in all_steps(operation.value):

@@ -100,7 +100,7 @@ class Lock:
     *stale-token-accepted* (a resource took a token after a higher one).
 
     A lock that is never released is held forever. With ``expires`` (locks under a lease), it is held until the call of
-    its process's last ``guarded``. ``details``: ``acquires``, ``longest_overlap_ms``.
+    its process's last successful ``guarded`` or release. ``details``: ``acquires``, ``longest_overlap_ms``.
     """
 
     name = "lock"
@@ -228,7 +228,8 @@ def holds_of(
             held.depth -= 1
             if not held.depth:
                 held.release = operation
-                held.stop_ns = max(operation.call_ns, held.start_ns)
+                if operation.ok or not expires:  # a release without a response may have come after the lease's end
+                    held.stop_ns = max(operation.call_ns, held.start_ns)
                 del open_holds[process]
         elif held is not None and expires and operation.ok:
             held.stop_ns = max(held.stop_ns, operation.call_ns)

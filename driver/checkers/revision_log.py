@@ -81,13 +81,12 @@ class RevisionLog:
     """A log of changes. Call ``note`` for each report and then ``sort``, before you query it.
 
     ``ordered`` has each change once, by revision. ``writers`` and ``refused`` are the operations that may have written,
-    or certainly did not write, a (key, value). The store may have discarded the history up to ``compacted``.
+    or certainly did not write, a (key, value).
     """
 
     ordered: list[KeyChange] = field(default_factory=list)
     writers: dict[tuple[Any, Any], Operation] = field(default_factory=dict)
     refused: dict[tuple[Any, Any], Operation] = field(default_factory=dict)
-    compacted: int = 0
     _of_key: dict[Any, list[KeyChange]] = field(default_factory=dict)
     _changes: dict[tuple[int, Any], KeyChange] = field(default_factory=dict)
 

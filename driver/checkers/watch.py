@@ -152,22 +152,20 @@ class WatchSession:
         return not why
 
     def _check_previous_value(self, event: WatchEvent) -> None:
-        """Check that the previous value is that of the change before, as far as that is known."""
+        """Check that the previous value is that of the change before, as far as that is known.
+
+        etcd omits a previous value that is compacted. Any client or the server itself may compact, so no history shows
+        that a missing one is wrong.
+        """
         known = self.log.newest(event.change.key, event.change.revision - 1)
-        if known is None or event.previous is UNTOLD:
+        if known is None or event.previous is UNTOLD or event.previous is None:
             return
 
-        if event.previous is None:
-            # The previous value may be missing if it was deleted or compacted, or if the key is new.
-            wrong = known.type == "put" and self.log.compacted < known.revision and not event.creates
-        else:
-            value, reported_revision = event.previous[:2]
-            revision = reported_revision or known.revision
-            same = known.type == "put" and (known.revision, freeze(known.value)) == (revision, freeze(value))
-            wrong = not same and revision <= known.revision  # otherwise that change was never reported
-
-        if wrong:
-            previous = "none" if event.previous is None else "{!r} of revision {}".format(*event.previous)
+        value, reported_revision = event.previous[:2]
+        revision = reported_revision or known.revision
+        same = known.type == "put" and (known.revision, freeze(known.value)) == (revision, freeze(value))
+        if not same and revision <= known.revision:  # otherwise that change was never reported
+            previous = "{!r} of revision {}".format(*event.previous)
             was = "deleted" if known.type == "delete" else repr(known.value)
             self._report(
                 "previous-value", event.change, known.source, told=previous, known=f"{was} at {known.revision}"
@@ -377,8 +375,6 @@ def _build_log(
     may_vanish_ns = {}
     for operation in operations:
         _record_changes(operation, log, findings)
-        if operation.f == "compact" and not operation.failed and isinstance(operation.value, int):
-            log.compacted = max(log.compacted, operation.value)
         if operation.f in CHANGES and (operation.extra or {}).get("leased"):
             may_vanish_ns[operation.key] = 0
         elif operation.f == "delete" and operation.indefinite:

@@ -59,7 +59,6 @@ MISTAKES = [
     ("read", "deleted nothing", _deleted_nothing),
     ("revision-twice", "two of one revision", having(3, revision=3)),
     ("revision-back", "an older revision", having(6, revision=4)),
-    ("unexplained-revision", "revisions left out", having(5, 6, revision=9)),
     ("failed-took-effect", "refused and there", having(5, outcome=FAIL)),
     ("phantom", "nobody wrote it", saying(6, "results", 1, "value", 77)),
 ]
@@ -74,6 +73,15 @@ def test_a_transaction_of_unknown_outcome_may_have_taken_a_revision():
     rows = good()
     rows[3].outcome, rows[3].return_ns, rows[3].extra = INFO, None, None
     assert judged(rows).valid is Valid.YES, judged(rows).sentence
+
+
+@pytest.mark.parametrize(("found", "valid"), [(item("a", 1, 2, 2, 1), Valid.YES), (item("a", 1, 3, 2, 2), Valid.NO)])
+def test_a_change_of_another_key_takes_a_revision_and_leaves_the_own_keys_alone(found, valid):
+    rows = [
+        transaction(0, [], [["put", "a", 1]], [], True, [None], 2),
+        transaction(1, [], [["get", "a"]], [], True, [found], 3),
+    ]
+    assert judged(rows).valid is valid
 
 
 def test_without_any_answer_nobody_knows():

@@ -80,7 +80,6 @@ def _nobody_wrote(rows):
     rows[7].extra = {"revision": 7, "pages": [7]}
 
 
-NO_PREVIOUS = saying(6, 3, "events", 0, "previous", None)
 LACKS_ONE = lacking(7, 1)
 MISTAKES = [
     ("ordered", "two events swapped", _swap),
@@ -92,7 +91,6 @@ MISTAKES = [
     ("bookmarkable", "a bookmark too far", saying(6, 2, "revision", 5)),
     ("bookmarkable", "a bookmark without its events", _bookmark_without_events),
     ("previous-value", "another previous value", saying(6, 1, "events", 1, "previous", "value", 7)),
-    ("previous-value", "no previous value", NO_PREVIOUS),
     (
         "is-create",
         "created what was there",
@@ -120,10 +118,9 @@ def test_a_planted_mistake_is_found_by_its_name(name, _what, mistake):
     assert_found(Kubernetes(), good(), name, mistake)
 
 
-def test_a_previous_value_that_was_compacted_may_be_missing():
+def test_a_previous_value_may_be_missing_after_a_compaction_that_is_not_in_the_history():
     rows = good()
-    NO_PREVIOUS(rows)
-    rows.append(operation(8, "compact", None, 5))
+    saying(6, 3, "events", 0, "previous", None)(rows)
     assert judged(rows).valid is Valid.YES
 
 

@@ -6,7 +6,7 @@ from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.lock import Lock
 from tests.driver.checkers.every_order import explainable, lock
 from tests.driver.checkers.judging import assert_agrees, cases
-from tests.driver.checkers.making import found, history, op
+from tests.driver.checkers.making import FAIL, INFO, OK, found, history, op
 
 
 def small(rng):
@@ -93,3 +93,27 @@ def test_a_lock_under_a_lease_is_held_only_until_its_last_use():
     assert Lock(expires=True).check(history(*operations)).valid is Valid.YES
     operations.append(op(0, "guarded", None, 40, 50, key="L"))
     assert Lock(expires=True).check(history(*operations)).valid is Valid.NO
+
+
+@pytest.mark.parametrize(
+    ("expires", "outcome", "valid"),
+    [(True, INFO, Valid.YES), (True, FAIL, Valid.YES), (True, OK, Valid.NO), (False, INFO, Valid.NO)],
+)
+def test_only_a_successful_release_proves_that_a_lease_had_not_ended(expires, outcome, valid):
+    operations = [
+        op(0, "acquire", 2, 0, 10, key="L"),
+        op(1, "acquire", 4, 20, 30, key="L"),
+        op(1, "release", 5, 40, 50, key="L"),
+        op(0, "release", None, 60, 70, key="L", outcome=outcome),
+    ]
+    assert Lock(expires=expires).check(history(*operations)).valid is valid
+
+
+def test_a_use_of_the_lock_counts_although_the_release_times_out():
+    operations = [
+        op(0, "acquire", None, 0, 10, key="L"),
+        op(1, "acquire", None, 20, 30, key="L"),
+        op(0, "guarded", None, 40, 50, key="L"),
+        op(0, "release", None, 60, 70, key="L", outcome=INFO),
+    ]
+    assert found(Lock(expires=True).check(history(*operations))) == {"overlap"}
