@@ -25,7 +25,7 @@ from raftmon.driver.checkers.revision_reads import RevisionReads
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.wire.checker import Committed, Wire, same_text, written_value
 from raftmon.driver.histories.byte_text import RECORDED_BYTES, recorded_text, without_unrecorded
-from raftmon.driver.histories.history import History
+from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.workloads.base import hooks
@@ -133,8 +133,9 @@ def committed_puts(
 
     Two terms may have proposed an entry with the same index. The last leader's counts, as it has all committed
     entries (Leader Completeness). A conditional entry, or one that only a cas explains, only counts if the clients'
-    history confirms it, because it looks the same if its condition failed. Once authentication is on, every write is
-    conditional, because etcd checks permissions when it applies an entry.
+    history confirms it, because it looks the same if its condition failed. So does a write of unknown outcome, which a
+    server may commit and then refuse to apply, as etcd does during an alarm. Once authentication is on, that also holds
+    for a failed write, because etcd checks permissions when it applies an entry.
 
     If the history was ``captured`` from a user's program, values are compared as bytes. Every write is conditional
     then, because it may have an option that fails when it is applied, such as a lease that has ended. Otherwise
@@ -142,7 +143,7 @@ def committed_puts(
     """
     effects = operation_effects(connection)
     names = {name: effect for name, effect in effects.items() if effect in (WRITE, CONDITIONAL)}
-    effective, only_by_cas = _effective_writes(history)
+    effective, need_proof = _effective_writes(history)
     keys = RespelledKeys(history)
     (auth_index,) = connection.execute("SELECT min(log_index) FROM entries WHERE operation = 'auth_enable'").fetchone()
 
@@ -174,7 +175,7 @@ def committed_puts(
             unconditional = (
                 not captured and names[operation] == WRITE and (auth_index is None or log_index < auth_index)
             )
-            if (key, text) in effective or (unconditional and (key, text) not in only_by_cas):
+            if (key, text) in effective or (unconditional and (key, text) not in need_proof):
                 at_ns = max(times[commit], sent[log_index, term])
                 yield Committed(term, log_index, key, text, at_ns, group, part, is_truncated)
 
@@ -214,6 +215,15 @@ def _has_refused_copy(history: History) -> bool:
     return any((write.key, written_value(write)) in refused for write in writes if not write.failed)
 
 
+def _has_copy_during_alarm(connection: sqlite3.Connection, history: History) -> bool:
+    """Whether a write of unknown outcome was repeated in a log with an alarm. One of its entries may be void."""
+    if "alarm" not in list_entry_operations(connection):
+        return False
+    writes = [operation for operation in history if operation.f == "write" and not operation.failed]
+    attempts = Counter((write.key, same_text(write.value)) for write in writes)
+    return any(write.indefinite and attempts[write.key, same_text(write.value)] > 1 for write in writes)
+
+
 def _query_log_writes(
     connection: sqlite3.Connection, group: str, names: Sequence[str], groups: int
 ) -> Iterator[tuple[Any, ...]]:
@@ -236,9 +246,9 @@ def _query_log_writes(
 
 
 def _effective_writes(history: History) -> tuple[set[tuple[Any, Any]], set[tuple[Any, Any]]]:
-    """Return (key, new value) of all writes and cas that took effect, and of those that only a cas may have written.
+    """Return (key, new value) of all writes and cas that took effect, and of those whose entry does not prove that.
 
-    One with an unknown outcome took effect if its value was read.
+    One with an unknown outcome took effect if its value was read, or was replaced by a cas.
     """
     unknown, acknowledged, seen, written, swapped = (set[tuple[Any, Any]]() for _ in range(5))
     for operation in history:
@@ -249,9 +259,11 @@ def _effective_writes(history: History) -> tuple[set[tuple[Any, Any]], set[tuple
                 (acknowledged if operation.outcome is Outcome.OK else unknown).add(pair)
             if operation.has_seen:
                 seen.add((same_text(operation.key), same_text(operation.seen)))
-        elif operation.f == "read" and operation.outcome is Outcome.OK:
+            if operation.f == "cas" and operation.ok and is_pair(operation.value):
+                seen.add((same_text(operation.key), same_text(operation.value[0])))
+        elif operation.f in ("read", "read-at", "read-local") and operation.outcome is Outcome.OK:
             seen.add(pair)
-    return acknowledged | (unknown & seen), swapped - written
+    return acknowledged | (unknown & seen), unknown | (swapped - written)
 
 
 _SHOWN = 5
@@ -508,7 +520,8 @@ def _compare_with_log(
     # The clients of a TOML file mark their values, so no other entry changes their keys.
     is_marked = not captured and _is_described(str(folder.config.get("system")))
     unsaid = [] if is_marked else unsaid_operations(connection, any_client=captured)
-    if (captured and _has_refused_copy(history)) or (long_values is not None and long_values.has_indistinct_failure):
+    has_void_copy = (captured and _has_refused_copy(history)) or _has_copy_during_alarm(connection, history)
+    if has_void_copy or (long_values is not None and long_values.has_indistinct_failure):
         unsaid.append("refused put")
     # A user's codec may ignore connections that have entries. Built-in codecs ignore only others.
     foreign = bool(decoder_counts.get("foreign_bytes")) and _has_own_codec(connection)

@@ -164,6 +164,34 @@ def test_a_refused_write_may_be_committed_only_after_authentication_is_on(tmp_pa
     assert judged(tmp_path, {"": log}, [write(1, 50), write(2, 60, outcome=Outcome.FAIL)]).valid is valid
 
 
+def read(value: int, call: int) -> Operation:
+    return Operation(2, "read", "k", value, call * 1_000_000, call * 1_000_000 + 1_000_000, Outcome.OK)
+
+
+@pytest.mark.parametrize(
+    ("outcome", "later", "valid"),
+    [
+        (Outcome.INFO, [read(1, 200)], Valid.YES),
+        (Outcome.INFO, [read(2, 200)], Valid.YES),
+        (Outcome.INFO, [read(2, 150), read(1, 200)], Valid.NO),
+        (Outcome.OK, [read(1, 200)], Valid.NO),
+    ],
+    ids=["refused", "applied", "applied and undone", "acknowledged and lost"],
+)
+def test_a_committed_write_of_unknown_outcome_counts_only_if_a_client_saw_it(tmp_path, outcome, later, valid):
+    """While its quota is full, etcd commits a put, and refuses it when it applies it."""
+    log = [PUT_1, PUT_2, ("put", "other", b"3", "")]
+    done = [write(1, 10), write(2, 30, outcome=outcome), write(3, 50, key="other"), *later]
+    assert judged(tmp_path, {"": log}, done).valid is valid
+
+
+@pytest.mark.parametrize(("expected", "valid"), [(1, Valid.YES), (2, Valid.YES), (7, Valid.NO)])
+def test_a_cas_may_replace_a_write_of_unknown_outcome_or_the_value_before_it(tmp_path, expected, valid):
+    log = [PUT_1, PUT_2, ("cas", "k", b"3", "conditional")]
+    done = [write(1, 10), write(2, 30, outcome=Outcome.INFO), cas(expected, 3, 50)]
+    assert judged(tmp_path, {"": log}, done).valid is valid
+
+
 @pytest.mark.parametrize(("acknowledged", "committed"), [(1, 1), (0, 0)])
 def test_a_commit_that_a_deposed_leader_never_announced_counts(tmp_path, acknowledged, committed):
     store = MessageStore(tmp_path / "messages.sqlite", {}, live=False)
