@@ -244,6 +244,7 @@ class _NodeReader:
 
 _DIFFERING_KEYS = "nodes/differing-keys.json"
 _CATCH_UP_S = 10.0
+_MOST_QUERIES = 5  # of all nodes' hashes
 _PAGE_KEYS = 2_000
 _MOST_KEYS = 5_000_000  # of a node, that are compared one by one
 
@@ -266,11 +267,46 @@ def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = No
 
     # An added member is compared if it responds. A test may leave it halted, and still compare the first nodes.
     nodes = [node for node in nodes if node in cluster.topology.nodes or _query_revision(hashes, node, timeout_s)]
+    states, call_ns = _query_steady_states(hashes, inspect, nodes, timeout_s)
+    if not call_ns:
+        return
+
+    folder = folder or cluster.folder
+    if inspect is not None:
+        _add_differing_keys(states, inspect, nodes, timeout_s)
+        if has_user_backup(cluster.folder):
+            _hide_backup_keys(states, folder)
+    _write_states(folder.path / STORES, states, call_ns)
+
+
+def _query_steady_states(
+    hashes: Hash, inspect: Inspect | None, nodes: Sequence[Host], timeout_s: float
+) -> tuple[dict[str, dict[str, Any]], dict[str, int]]:
+    """Return what ``_query_states`` does, but with differing hashes only if a second query repeats them.
+
+    A compaction changes the hash of a revision, and may come between the queries of two nodes. If that goes on, the
+    nodes count as not having responded.
+    """
+    previous_hashes = None
+    for _ in range(_MOST_QUERIES):
+        states, call_ns = _query_states(hashes, inspect, nodes, timeout_s)
+        by_node = {node: (state["revision"], state["hash"]) for node, state in states.items()}
+        has_conflict = len(set(by_node.values())) > len({revision for revision, _ in by_node.values()})
+        if not has_conflict or by_node == previous_hashes:
+            return states, call_ns
+        previous_hashes = by_node
+    return {}, call_ns
+
+
+def _query_states(
+    hashes: Hash, inspect: Inspect | None, nodes: Sequence[Host], timeout_s: float
+) -> tuple[dict[str, dict[str, Any]], dict[str, int]]:
+    """Return the state of each responding node's store, and when each node was asked. Empty if none responds."""
     applied_indexes = {} if inspect is None else _await_equal_indices(inspect, nodes, timeout_s)
     revisions = {node.name: _query_revision(hashes, node, timeout_s) for node in nodes}
     common_revision = max(revisions.values(), default=0)
     if not common_revision:
-        return
+        return {}, {}
 
     have_same_index = len(applied_indexes) == len(nodes) and len(set(applied_indexes.values())) == 1
     if inspect is not None and have_same_index and len(set(revisions.values())) > 1:
@@ -298,12 +334,7 @@ def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = No
             if index is not None:
                 states[node.name]["applied"] = index
 
-    folder = folder or cluster.folder
-    if inspect is not None:
-        _add_differing_keys(states, inspect, nodes, timeout_s)
-        if has_user_backup(cluster.folder):
-            _hide_backup_keys(states, folder)
-    _write_states(folder.path / STORES, states, call_ns)
+    return states, call_ns
 
 
 def _query_revision(hashes: Hash, node: Host, timeout_s: float) -> int:

@@ -80,6 +80,22 @@ def test_a_write_that_arrives_between_the_queries_is_no_difference(judged):
     assert judged(dict.fromkeys(("n1", "n2", "n3"), (40, 9, GOOD)), LateWrite).valid is Valid.YES
 
 
+@pytest.mark.parametrize(("compactions", "valid"), [*((count, Valid.YES) for count in range(9)), (None, Valid.UNKNOWN)])
+def test_a_compaction_between_the_queries_is_no_difference(judged, compactions, valid):
+    class Compacting(Stores):
+        """Each query is followed by a compaction, which changes all hashes, until there were so many."""
+
+        compacted = 0
+
+        def hash_at(self, node, revision, timeout_s):
+            digest, revision = super().hash_at(node, revision, timeout_s)
+            response = digest + self.compacted, revision
+            self.compacted += self.compacted != compactions
+            return response
+
+    assert judged(dict.fromkeys(("n1", "n2", "n3"), (40, 9, GOOD)), Compacting).valid is valid
+
+
 def test_a_lost_change_at_the_same_applied_index_is_invalid_with_the_key(judged):
     """etcd issue 13766: after a crash a node's store lacks what its log says it applied."""
     result = judged({"n1": (40, 8, {"k": [5, "v"]}), "n2": (40, 9, GOOD), "n3": (40, 9, GOOD)})
