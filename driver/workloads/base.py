@@ -193,6 +193,8 @@ class WorkloadHooks:
     """Capabilities that it uses if the system's clients have them -> what it does otherwise."""
     leave_out: Callable[[type], None] = lambda capability: None
     """Called before the first operation for each of ``optional`` that the clients lack."""
+    avoid_creating_cas: Callable[[], None] = lambda: None
+    """Called before the first operation if the system's cas cannot expect a missing key."""
     needs: tuple[type, ...] = ()
     """Capabilities that the system's clients must have."""
     own_keys: str = r"([abkst]|set|leases?-|alive-)?\d[\d-]*|lock/lock\d+/.*"

@@ -600,6 +600,10 @@ class MixedWorkload(WithParameters):
         self._watchers_every = watchers_every
         self._session_s = session_s
 
+    def avoid_creating_cas(self) -> None:
+        """See ``RegisterWorkload``."""
+        self._registers.avoid_creating_cas()
+
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the generator of one slot. The last slot of every ``watchers_every`` watches."""
         if slot % self._watchers_every == self._watchers_every - 1:

@@ -48,7 +48,7 @@ def check_client(workload: Workload, client: Any, system: str = "this system") -
         missing_methods = "; ".join(f"{kind.__name__.lower()} ({', '.join(members_of(kind))})" for kind in lacking)
         raise InputError(
             f"the workload {workload.name} cannot run on {system}: its client lacks {missing_methods}. "
-            "The workloads register, uniform and set need read, write and cas alone"
+            "The workloads register and uniform need read, write and cas alone, and set does if a cas can create a key"
         )
 
     # The workload calls these methods unless the user sets an option to 0.
@@ -60,12 +60,19 @@ def check_client(workload: Workload, client: Any, system: str = "this system") -
             )
 
 
+def fit_to_system(workload: Workload, adapter: Adapter) -> None:
+    """Keep a workload from planning calls that the system's clients would refuse without sending them."""
+    if not hooks(adapter).cas_creates:
+        workload_hooks(workload).avoid_creating_cas()
+
+
 def check_needs(workload: Workload, adapter: Adapter) -> None:
     """Raise InputError if the system's clients lack a method that the workload calls.
 
     An adapter can name the class of its clients (``client_class``). If it does not, and the system has
     nodes, nothing is checked here: ``check_client`` checks the first client that is connected.
     """
+    fit_to_system(workload, adapter)
     if not workload_hooks(workload).needs and not workload_hooks(workload).verbs:
         return
 

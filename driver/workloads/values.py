@@ -67,6 +67,11 @@ class RegisterWorkload(WithParameters):
 
         self._key_names = [f"{prefix}k{number}" for number in range(keys)]
         self._choose_key = key_chooser(self._key_names, choice, skew)
+        self._cas_creates = True
+
+    def avoid_creating_cas(self) -> None:
+        """Write a key instead of a cas that would expect it to be missing."""
+        self._cas_creates = False
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the calls of one slot. A cas expects the value that this slot last saw at the key, or None."""
@@ -83,7 +88,7 @@ class RegisterWorkload(WithParameters):
             key = self._choose_key(random.random())
             if draw < read_bound:
                 return Call("read", key, None)
-            if draw < write_bound:
+            if draw < write_bound or (last_seen.get(key) is None and not self._cas_creates):
                 return Call("write", key, next(values))
             return Call("cas", key, (last_seen.get(key), next(values)))
 
@@ -288,6 +293,10 @@ class SetWorkload(WithParameters):
         self._read_share = reads
         self._at_once = at_once
         self._prefix = prefix
+
+    def avoid_creating_cas(self) -> None:
+        """Require appends. Writes cannot create a set, because one would overwrite the element of another."""
+        self.needs = (Append,)
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the plan of client number ``slot`` of ``slots``, which adds unique numbers to sets and reads sets.

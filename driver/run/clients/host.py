@@ -32,7 +32,7 @@ from raftmon.driver.run.clients.latency import NodeCounts
 from raftmon.driver.run.clients.plan import HostConfig
 from raftmon.driver.run.clients.stalls import StallDetector
 from raftmon.driver.run.clients.worker import ClientThread, StartSignal
-from raftmon.driver.workloads.registry import workload
+from raftmon.driver.workloads.registry import fit_to_system, workload
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, RaftmonError
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
 from raftmon.setup.process.limits import uncollected
@@ -113,6 +113,7 @@ class _Host:
             hooks(adapter).client_class()  # imports its library
 
         work = workload(plan.workload, plan.parameters)
+        fit_to_system(work, adapter)
 
         def connect_to(node: Host, timeout_s: float = plan.op_timeout_s) -> Client:
             return open_client(adapter, node, timeout_s, config.topology)

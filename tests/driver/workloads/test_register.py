@@ -1,11 +1,17 @@
+from pathlib import Path
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftmon.adapters.registry import system
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.workloads.base import slot_random
+from raftmon.driver.workloads.base import Call, slot_random
+from raftmon.driver.workloads.registry import check_needs, fit_to_system, workload
 from raftmon.driver.workloads.values import RegisterWorkload
 from raftmon.setup.errors import InputError
+
+DESCRIBED = str(Path(__file__).parents[3] / "examples/my-raft/my-raft.toml")
 
 
 def calls(slot, slots, count, seed="1", observe=None, **parameters):
@@ -82,3 +88,21 @@ def test_all_keys_are_used_and_read_at_the_end():
 def test_what_cannot_work_is_refused_in_words(parameters, word):
     with pytest.raises(InputError, match=word):
         RegisterWorkload(**parameters)
+
+
+@pytest.mark.parametrize(("name", "creates"), [("memory", True), (DESCRIBED, False)])
+def test_no_cas_expects_a_missing_key_if_the_system_would_not_send_it(name, creates):
+    registers = RegisterWorkload(keys=2)
+    fit_to_system(registers, system(name, {}))
+    plan = registers.slot(0, 1, slot_random("1", 0))
+    unaware = [plan.next() for _ in range(50)]
+    assert any(call.f == "cas" for call in unaware) == creates
+
+    plan.observe(Call("read", "k0", None), Outcome.OK, 7)
+    assert any(call.f == "cas" and call.value[0] == 7 for call in (plan.next() for _ in range(50)))
+
+
+def test_the_workload_set_is_refused_if_no_cas_can_create_a_set():
+    check_needs(workload("set"), system("memory", {}))
+    with pytest.raises(InputError, match=r"the workload set cannot run on .* lacks append"):
+        check_needs(workload("set"), system(DESCRIBED, {}))
