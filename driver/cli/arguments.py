@@ -25,7 +25,7 @@ from raftmon.setup.errors import EXIT_USAGE, InputError
 from raftmon.setup.process.limits import START_S, check_start_timeout
 
 _SHARED: Mapping[str, tuple[str, str, Callable[[str], Any] | None]] = {
-    "dask": ("--dask ADDRESS", "run on Dask: tcp://HOST:PORT, or local:N for N workers here", None),
+    "dask": ("--dask ADDRESS", "run on Dask: tls://HOST:PORT, or local:N for N workers here", None),
     "jobs": ("--jobs N", "how many at a time, each in its own sandbox", int),
     "json": ("--json", "print the result as JSON", None),
     "junit": ("--junit FILE", "also write JUnit XML, with a test case per row of the result", JUNIT),

@@ -4,7 +4,7 @@ Exit status: 0 every run valid, 1 one invalid, 2 one unknown, failed or missing.
 
 raftmon sweep --systems etcd,nats --faults kill-leader,halves --workloads register,set --repeat 2
 raftmon sweep --systems nats@2.9.10,nats@2.10.27 --faults 'none,kill-leader@2s..4s+halves@5s..7s' -- --duration 10s
-raftmon sweep --matrix nightly.toml --dask tcp://10.0.0.1:8786 --resume --junit sweep.xml
+raftmon sweep --matrix nightly.toml --dask tls://10.0.0.1:8786 --resume --junit sweep.xml
 """
 
 from __future__ import annotations

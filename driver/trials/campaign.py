@@ -34,6 +34,8 @@ DASK_RETRIES = 3
 _CPUS_PER_RUN = 4
 
 _MAX_LOCAL_WORKERS = 1000
+_NO_HTTP_ROUTES: dict[str, list[str]] = {"distributed.scheduler.http.routes": [], "distributed.worker.http.routes": []}
+"""Dask's TLS does not cover its HTTP servers."""
 
 
 class LocalWorkers:
@@ -111,7 +113,7 @@ class _RunWorker(Worker[_RunRequest, _PackedRun]):
 
 
 class DaskWorkers:
-    """Executes runs on the workers of a Dask scheduler: ``tcp://HOST:PORT``, or ``local:N`` for N local processes."""
+    """Executes runs on the workers of a Dask scheduler: ``tls://HOST:PORT``, or ``local:N`` for N local processes."""
 
     def __init__(self, where: str, say: Callable[[str], None]) -> None:
         self._say = say
@@ -208,47 +210,59 @@ def workers(dask: str | None, jobs: int | None, say: Callable[[str], None]) -> I
 
 @contextlib.contextmanager
 def connect_dask(where: str) -> Iterator[Any]:
-    """Yield a client for ``tcp://HOST:PORT``, or for N new processes with ``local:N``. Raises InputError."""
+    """Yield a client for a scheduler's address, or for N new processes with ``local:N``. Raises InputError.
+
+    For ``tls://HOST:PORT``, Dask takes the certificates from its own settings.
+    """
     try:
         import distributed
     except ImportError as error:
         raise InputError("--dask needs Dask: run pip install '.[dask]' in raftmon's checkout") from error
 
     with contextlib.ExitStack() as stack:
-        address = where
+        address, security = where, None
         if where.startswith("local:"):
             count = where.removeprefix("local:")
             if not count.isdecimal() or not 1 <= int(count) <= _MAX_LOCAL_WORKERS:
                 raise InputError(f"--dask {where}: write local:4 for 4 worker processes")
-            address = stack.enter_context(_start_local_cluster(int(count)))
+            cluster = stack.enter_context(_start_local_cluster(int(count)))
+            address, security = cluster.scheduler_address, cluster.security
 
         try:
-            client = stack.enter_context(distributed.Client(address, timeout="10s", set_as_default=False))
-        except (OSError, TimeoutError, ValueError) as error:
-            raise InputError(f"--dask {address}: no scheduler answers there ({error})") from error
+            client = distributed.Client(address, timeout="10s", set_as_default=False, security=security)
+        except (OSError, RuntimeError, TypeError, ValueError) as error:  # Dask raises each for wrong settings of TLS
+            raise InputError(
+                f"--dask {address}: no connection to a scheduler ({error}): check the address and Dask's settings of "
+                "TLS (docs/search.md)"
+            ) from error
+        stack.enter_context(client)
         yield client
 
 
 @contextlib.contextmanager
-def _start_local_cluster(workers: int) -> Iterator[str]:
-    """Start a scheduler and its worker processes on loopback, and yield the scheduler's address."""
+def _start_local_cluster(workers: int) -> Iterator[Any]:
+    """Yield a ``LocalCluster`` on loopback. Other users of this host lack its temporary key, which TLS requires."""
     import dask
     import distributed
 
-    with tempfile.TemporaryDirectory(prefix="raftmon-dask-") as folder, dask.config.set(temporary_directory=folder):
+    with (
+        tempfile.TemporaryDirectory(prefix="raftmon-dask-") as folder,
+        dask.config.set(_NO_HTTP_ROUTES, temporary_directory=folder),
+    ):
         with _ignore_ctrl_c():
             cluster = distributed.LocalCluster(
                 n_workers=workers,
                 threads_per_worker=1,
                 processes=True,
                 dashboard_address=None,
-                scheduler_kwargs={"dashboard_address": "127.0.0.1:0"},  # its HTTP routes would take port 8787
+                scheduler_kwargs={"dashboard_address": "127.0.0.1:0"},  # its HTTP server would take port 8787
                 local_directory=folder,
                 silence_logs=logging.ERROR,
                 host="127.0.0.1",
+                security=True,
             )
         with contextlib.closing(cluster):
-            yield cluster.scheduler_address
+            yield cluster
 
 
 @contextlib.contextmanager

@@ -47,7 +47,7 @@ NOT_RUN = {
     "raftmon explain peers.pcap": "a capture: tests/driver/analysis/health explains some",
     "raftmon check clients.pcap": "a capture: tests/driver/analysis/captures checks some",
     "(make|git|pip|python3 -m venv|docker|buildah|sudo|mkdir|for|export|go) ": "installs, builds, or needs root",
-    "(dask|python -m reckon|cd|SSLKEYLOGFILE=) ?": "another program",
+    "(dask|openssl|python -m reckon|cd|SSLKEYLOGFILE=) ?": "another program",
     "pytest ": "tests/examples runs the same file",
 }
 """Beginning of a command -> why it is not run here."""
