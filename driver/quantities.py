@@ -8,14 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.durations import parse_duration
 from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.toml_files import parse_toml
 from raftmon.setup.util.user_text import read_user_text
 
-_DURATION = re.compile(r"(?P<number>\d+(?:\.\d+)?)(?P<unit>ms|s|m|h)?")
-_UNITS_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
-_NUMBER = re.compile(r"(?P<number>\d+(?:\.\d+)?)\s*(?P<unit>[A-Za-zµ%]*)")
-_TIMES_MS = {"": 1.0, "ms": 1.0, "s": 1000.0, "us": 0.001, "µs": 0.001}
+_NUMBER = re.compile(r"(?P<number>\d+(?:\.\d+)?)\s*(?P<unit>[A-Za-z%]*)")
 _RATES_KBIT = {"kbit": 1.0, "Mbit": 1000.0, "Gbit": 1_000_000.0}
 
 
@@ -28,15 +26,18 @@ def _scaled(text: object, units: dict[str, float], what: str) -> float:
 
 def duration_s(text: str, option: str) -> float:
     """Return ``20``, ``20s``, ``500ms`` or ``2m`` in seconds. Raises InputError that names ``option``."""
-    match = _DURATION.fullmatch(text.strip())
-    if not match:
+    seconds = parse_duration(text, "s", bare_unit="s")
+    if seconds is None or seconds.is_signed():
         raise InputError(f"{option}: {text!r} is not a duration: write 20, 20s, 500ms or 2m")
-    return float(match["number"]) * _UNITS_S[match["unit"]]
+    return float(seconds)
 
 
 def latency_ms(text: object) -> float:
     """Return ``20``, ``20ms``, ``0.1s`` or ``500us`` in ms. Raises InputError."""
-    return _scaled(text, _TIMES_MS, "latency: write 20ms or 0.1s")
+    latency = parse_duration(str(text), "ms", bare_unit="ms")
+    if latency is None or latency.is_signed():
+        raise InputError(f"{text!r} is no latency: write 20ms or 0.1s")
+    return float(latency)
 
 
 def loss_percent(text: object) -> float:

@@ -8,7 +8,6 @@ from typing import Any, NamedTuple, TypeVar
 from raftmon.adapters.hooks import CRASH, POWER_CUT
 from raftmon.driver.checkers.availability.rule_windows import describe_rules, describe_window, in_force_ns
 from raftmon.driver.histories.operation import NEVER
-from raftmon.driver.histories.readers.timestamps import parse_duration
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.rule_owners import is_fault_rule, is_user_rule
 from raftmon.driver.storage.run_folder import RunFolder
@@ -16,6 +15,7 @@ from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.stored_counters import StoredCounters
 from raftmon.setup.errors import InputError
 from raftmon.setup.util import events
+from raftmon.setup.util.durations import parse_duration
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import Halt, RunLog
 
@@ -218,7 +218,7 @@ def _read_wait_ns(row: Mapping[str, Any]) -> int:
     if row["name"] != "slow-disk" or "options" not in row:  # the row of a live run has no options
         return 0
     delay = row["options"].get("delay", "20ms")
-    return NEVER if delay == "forever" else parse_duration(delay) or 0
+    return NEVER if delay == "forever" else int(parse_duration(delay, "ns", bare_unit="s") or 0)
 
 
 def _read_window(window: Mapping[str, Any], log: RunLog) -> ActedFault:

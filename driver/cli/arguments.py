@@ -23,13 +23,27 @@ from raftmon.driver.storage.output_kinds import JUNIT, OutputKind
 from raftmon.driver.wrapping import terminal_columns, wrap_line
 from raftmon.setup.errors import EXIT_USAGE, InputError
 from raftmon.setup.process.limits import START_S, check_start_timeout
+from raftmon.setup.util.durations import parse_duration
+
+
+def duration_in(unit: str) -> Callable[[str], float]:
+    """Return the type of an option whose value counts in ``unit``, unless the user gives another one."""
+
+    def parse(text: str) -> float:
+        value = parse_duration(text, unit, bare_unit=unit)
+        if value is None:
+            raise argparse.ArgumentTypeError(f"{text!r} is not a duration: write 20, 20s, 500ms or 2m")
+        return float(value)
+
+    return parse
+
 
 _SHARED: Mapping[str, tuple[str, str, Callable[[str], Any] | None]] = {
     "dask": ("--dask ADDRESS", "run on Dask: tls://HOST:PORT, or local:N for N workers here", None),
     "jobs": ("--jobs N", "how many at a time, each in its own sandbox", int),
     "json": ("--json", "print the result as JSON", None),
     "junit": ("--junit FILE", "also write JUnit XML, with a test case per row of the result", JUNIT),
-    "minutes": ("--minutes M", "approximate time limit", float),
+    "minutes": ("--minutes M", "approximate time limit", duration_in("m")),
     "options": ("options", "after --: options of raftmon run, for every run", None),
     "read": (
         "--read ROLE=FIELD,…",

@@ -24,7 +24,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.quantities import check_count
@@ -71,7 +71,7 @@ def parser(options: CommandParser) -> None:
     options.add("--run RUN", "bisect a failed run (latest: the newest) instead, after shrinking it to a scenario")
     usual = f"default: {MOST}, and {MOST_OF_RARE} once the bug was seen"
     options.add("--attempts N", f"maximum attempts for one answer ({usual})", int)
-    options.add("--minutes M", "with --run: how long shrinking takes", float, default=15.0)
+    options.add("--minutes M", "with --run: how long shrinking takes", duration_in("m"), default=15.0)
     options.add_trust("with --run: ")
     options.share("json", jobs=2)
     options.add_start_timeout(default=None)

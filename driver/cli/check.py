@@ -36,7 +36,7 @@ from raftmon.driver.checkers.linearizability.models import MODELS
 from raftmon.driver.checkers.registry import checker
 from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
 from raftmon.driver.checkers.supported_operations import Understanding
-from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.list_entries import checker_lines, print_entries
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
@@ -95,7 +95,7 @@ def parser(options: CommandParser) -> None:
         "(default: linearizable; sequential, causal, pram, monotonic, monotonic-reads, read-your-writes, …)",
     )
     options.add("--explain", "take as long as --timeout allows, not 2 s, to minimize a counterexample")
-    options.add("--timeout S", "time limit for each checker (default: 60 s)", float, default=TIMEOUT_S)
+    options.add("--timeout S", "time limit for each checker (default: 60 s)", duration_in("s"), default=TIMEOUT_S)
     options.add(
         "--memory MB",
         "memory limit for reading the history (default: all free memory) and for each checker (default: 4000)",
@@ -106,7 +106,7 @@ def parser(options: CommandParser) -> None:
     options.add(
         "--skew-ms MS",
         "for several captures: how much their clocks may differ (default: found from packets that are in both)",
-        float,
+        duration_in("ms"),
     )
     options.add("--tls-keys FILE", "for a capture: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
     options.add("--html FILE", "draw the history and the verdict as one offline page", PAGE)

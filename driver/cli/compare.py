@@ -24,7 +24,7 @@ from pathlib import Path
 from rich.table import Table
 
 from raftmon.adapters.registry import system_kind
-from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.console import machine, print_json, say, show
 from raftmon.driver.cli.ignored_options import warn_of_ignored
 from raftmon.driver.cli.run_options import check_matrix, make_run_parser
@@ -160,12 +160,12 @@ def parser(options: CommandParser) -> None:
     )
     options.add("--scenarios LIST", "published experiments, with commas, or all")
     options.add("--list", "list the published experiments")
-    options.add("--cut S", "scenarios: seconds of the cut", float, default=8.0)
-    options.add("--after S", "scenarios: seconds after the cut", float, default=6.0)
+    options.add("--cut S", "scenarios: seconds of the cut", duration_in("s"), default=8.0)
+    options.add("--after S", "scenarios: seconds after the cut", duration_in("s"), default=6.0)
     options.add(
         "--stop-after S",
         "scenarios: start no run after this many seconds; the next call with the same --csv continues",
-        float,
+        duration_in("s"),
     )
     options.add("--csv FILE", "one line per run; with --scenarios, an existing file is continued", Path)
     options.add("--svg FILE", "a figure of the throughput over time; with --scenarios, of the outages", FIGURE)

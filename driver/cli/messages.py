@@ -30,7 +30,7 @@ from raftmon.driver.analysis.messages.mermaid import format_diagram
 from raftmon.driver.analysis.messages.query import MessageQuery, PreviewConfig
 from raftmon.driver.analysis.messages.selection import compute_statistics, list_messages, trace_operation, trace_write
 from raftmon.driver.analysis.messages.source import MessageSource
-from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.message_source import (
     add_message_source,
     message_source,
@@ -101,9 +101,9 @@ def parser(options: CommandParser) -> None:
     options.add(
         "--since S",
         "start this many seconds after the clients' first operation (in a capture: after the first message)",
-        float,
+        duration_in("s"),
     )
-    options.add("--until S", "stop at this time, counted like --since; may be negative", float)
+    options.add("--until S", "stop at this time, counted like --since; may be negative", duration_in("s"))
     options.add("--around OP", "only messages sent during the operation with this number (timeline --ops)", int)
     options.add("--lost", "only messages that were dropped and that TCP did not deliver later")
     options.add(

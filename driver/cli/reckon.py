@@ -16,7 +16,7 @@ from typing import Any
 from raftmon.adapters.registry import system_kind, with_server
 from raftmon.driver.analysis.exports.reckon import write_results
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.ignored_options import warn_of_ignored
 from raftmon.driver.cli.live_run import carry_out, make_shell
 from raftmon.driver.cli.run_options import draw_seed
@@ -46,7 +46,7 @@ def parser(options: CommandParser) -> None:
     options.add("failure_type", ", ".join(FAILURES), metavar="FAILURE", choices=tuple(FAILURES))
     options.add("--number-nodes N", "nodes", int, default=3)
     options.add("--number-clients N", "client hosts; wan has one per node", int, default=1)
-    options.add("--link-latency MS", "one-way latency between hosts", float, default=20)
+    options.add("--link-latency MS", "one-way latency between hosts", duration_in("ms"), default=20)
     options.add("--link-jitter F", "jitter as a share of the latency", float, default=0)
     options.add("--link-loss P", "percentage of packets lost", float, default=0)
     options.add("--rate R", "total operations per second", float, default=100)
@@ -55,18 +55,18 @@ def parser(options: CommandParser) -> None:
     options.add("--payload-size B", "bytes per written value", int, default=10)
     options.add("--arrival-process --arrival HOW", "uniform or poisson", default="uniform", dest="arrival")
     options.add("--key-distribution", "how keys are chosen", choices=("uniform",), default="uniform")
-    options.add("--mtbf S", "intermittent faults: seconds between a cut and a heal", float, default=1)
+    options.add("--mtbf S", "intermittent faults: seconds between a cut and a heal", duration_in("s"), default=1)
     options.add("--kill-n N", "nodes that kill-n kills", int, default=0)
-    options.add("--duration S", "seconds of work", float, default=60)
+    options.add("--duration S", "seconds of work", duration_in("s"), default=60)
     options.add("--result-location FILE", "reckon's result file", RECKON_RESULTS, default="test.res")
     election = "election timeout of etcd in seconds; heartbeats are a tenth of it"
-    options.add("--failure_timeout --failure-timeout S", election, float, default=1)
+    options.add("--failure_timeout --failure-timeout S", election, duration_in("s"), default=1)
     options.add("-d", "a prompt with the cluster up, instead of an experiment", dest="debug")
     for name in _IGNORED:
         options.add(f"{name} X", "accepted and ignored: see docs/reckon.md")
     options.add("--threads N", "raftmon: threads per client host (default: as many as the rate needs)", int)
     options.add("--server SPEC", "raftmon: the server, as in raftmon run")
-    options.add("--op-timeout S", "raftmon: how long a client waits", float, default=2)
+    options.add("--op-timeout S", "raftmon: how long a client waits", duration_in("s"), default=2)
     options.add("--seed N", "raftmon: random seed (default: random, and printed)")
     options.add("-v --verbose", "raftmon: print all statistics at the end instead of a one-screen summary")
     options.add_start_timeout()

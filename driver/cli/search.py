@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.options import system_option
-from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import StoreRoom
 from raftmon.driver.cli.findings import SearchReport, parse_fault_kinds, print_exploration
@@ -69,7 +69,7 @@ def parser(options: CommandParser) -> None:
         "16; for message orders 1 with --seed)",
         int,
     )
-    options.add("--shrink M", "minutes to spend shrinking a finding (default: 1, for a program 3)", float)
+    options.add("--shrink M", "minutes to spend shrinking a finding (default: 1, for a program 3)", duration_in("m"))
     options.add("-o --output FILE.py", "the scenario file (default: found-SERVER-SEED.py)", Path)
     options.add(
         "--upgrade-to SPEC",

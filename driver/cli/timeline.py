@@ -11,14 +11,13 @@ raftmon timeline -v capture.pcap.gz
 from __future__ import annotations
 
 import argparse
-import math
 import sys
 from collections.abc import Iterator
 
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.timeline import build_timeline
 from raftmon.driver.analysis.timeline_row import TimelineRow
-from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.message_source import (
     add_message_source,
     list_nodes,
@@ -39,12 +38,12 @@ def parser(options: CommandParser) -> None:
     add_message_source(options, selects="only this node's events, with the faults and the cluster's outages")
     options.add("--logs", "also print the nodes' own log lines, on the run's clock")
     options.add("--ops", "also print the clients' operations, each with its number for messages --trace op:N")
-    options.add("--since S", "start at this second; may be negative", float)
-    options.add("--until S", "stop at this second", float)
+    options.add("--since S", "start at this second; may be negative", duration_in("s"))
+    options.add("--until S", "stop at this second", duration_in("s"))
     options.add(
         "--outage-ms MS",
         "shortest interval without an answer that is an outage (default: 500)",
-        float,
+        duration_in("ms"),
         default=OUTAGE_MS,
     )
     options.add(
@@ -85,8 +84,6 @@ def _read_bound(arguments: argparse.Namespace, name: str, zero_ns: int) -> int |
     seconds: float | None = getattr(arguments, name)
     if seconds is None:
         return None
-    if not math.isfinite(seconds * 1e9):
-        raise InputError(f"--{name} is {seconds}: give a second of the timeline, such as 2.5")
     return zero_ns + round(seconds * 1e9)
 
 

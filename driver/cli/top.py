@@ -23,7 +23,7 @@ from rich.text import Text
 
 from raftmon.driver.analysis.account.present import PresentNode, read_present
 from raftmon.driver.analysis.account.record import Role
-from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.escaping import neutral
 from raftmon.driver.storage.run_folder import RunFolder, find_run, live_socket
@@ -149,7 +149,7 @@ def _render_violations(record: sqlite3.Connection | None) -> Iterator[Renderable
 def parser(options: CommandParser) -> None:
     options.add_run_argument("run")
     options.add_store()
-    options.add("--interval S", "seconds between updates", float, default=1.0)
+    options.add("--interval S", "seconds between updates", duration_in("s"), default=1.0)
     options.add("--once", "print the current state once, and exit")
 
 

@@ -17,7 +17,7 @@ from typing import Any
 
 from rich.table import Table
 
-from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.console import print_json, say, show
 from raftmon.driver.cli.disk_full import StoreRoom
 from raftmon.driver.cli.run_options import check_cells
@@ -72,7 +72,7 @@ _STATUS = {UpgradeVerdict.SAFE: EXIT_VALID, UpgradeVerdict.UNSAFE: EXIT_INVALID,
 @command(__doc__)
 def parser(options: CommandParser) -> None:
     add_servers(options, "the version to upgrade from", "the version to upgrade to")
-    options.add("--programs M", "minutes of API programs (0: none)", float, default=2.0)
+    options.add("--programs M", "minutes of API programs (0: none)", duration_in("m"), default=2.0)
     options.share("json", "options", seed=1, jobs=1)
     options.add_store()
 

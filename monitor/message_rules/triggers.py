@@ -16,13 +16,11 @@ from raftmon.monitor.rules.conditions.messages import HeadTest, head_test
 from raftmon.monitor.rules.language import parse_match
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
+from raftmon.setup.util.durations import parse_duration
 
 _RECENTLY_SENT_NS = 1_000_000_000
-_UNITS_NS = {"ms": 1_000_000, "s": 1_000_000_000, "m": 60_000_000_000}
 _WHEN = re.compile(r"^\s*when\s+")
-_TRAILING_OPTION = re.compile(
-    r"\s+(?:nth\s+(?P<nth>\d+)|within\s+(?P<time>\d+(?:\.\d+)?)(?P<unit>ms|s|m)|(?P<repeat>repeat))\s*$"
-)
+_TRAILING_OPTION = re.compile(r"\s+(?:nth\s+(?P<nth>\d+)|within\s+(?P<time>\d\S*)|(?P<repeat>repeat))\s*$")
 _BEHIND = re.compile(r"(\S+)\s+is\s+catching\s+up(?:\s+by\s+(\d+))?$")
 _TERM = re.compile(r"term\s*(>=|>|=)\s*(\d+)$")
 _UP_TO_COLON = re.compile(r"""((?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[^:"'])*):(.*)""", re.DOTALL)
@@ -198,8 +196,10 @@ def parse_trigger(text: str, names: Sequence[str]) -> Trigger:
             nth = int(tail["nth"])
         elif tail["repeat"]:
             repeat = True
+        elif (within := parse_duration(tail["time"], "ns")) is not None:
+            within_ns = int(within)
         else:
-            within_ns = int(float(tail["time"]) * _UNITS_NS[tail["unit"]])
+            raise InputError(f"the trigger {text!r} has no duration after within: write 500ms or 10s")
         rest = rest[: tail.start()].strip()
     if not 1 <= nth <= 1 << 31:
         raise InputError(f"the trigger {text!r} waits for the {nth}th time: give nth 1 or more")

@@ -37,10 +37,10 @@ from raftmon.driver.histories.readers.timestamps import (
     TOO_LARGE,
     Fraction,
     TimeNotation,
-    parse_duration,
     parse_time,
     plain_digits,
 )
+from raftmon.setup.util.durations import parse_duration
 
 _WORDS = {
     OK: "ok success succeeded successful true yes 1 done completed acknowledged ack acked committed found applied "
@@ -740,7 +740,9 @@ def _says_never(cell: str) -> bool:
 
 def _select_numbers(cells: Iterable[Any]) -> Iterator[str]:
     """Yield the cells that may have a decimal point or a thousands separator."""
-    return (cell for cell in cells if isinstance(cell, str) and not cell.isdecimal() and parse_duration(cell) is None)
+    return (
+        cell for cell in cells if isinstance(cell, str) and not cell.isdecimal() and parse_duration(cell, "ns") is None
+    )
 
 
 def _settle_notation(fields: Fields, notation: TimeNotation, unit: int | None) -> TimeNotation:
@@ -761,8 +763,8 @@ def _parse_time(cell: Any, notation: TimeNotation, unit: int | None) -> int | st
     """Return a time in ns, a Fraction if its unit is unknown, the reason if it is invalid, or None if it is missing."""
     if cell is None or (isinstance(cell, str) and cell.strip().lower() in BLANK):
         return None
-    if isinstance(cell, str) and (span := parse_duration(cell)) is not None:
-        return span
+    if isinstance(cell, str) and (span := parse_duration(cell, "ns")) is not None:
+        return int(span) if abs(span) < INTEGER_LIMIT else TOO_LARGE
 
     time = notation.of_cell(cell) if isinstance(cell, str) else parse_time(cell)
     if isinstance(time, str):

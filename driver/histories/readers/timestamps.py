@@ -12,7 +12,6 @@ import unicodedata
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from decimal import Decimal
 from typing import Any
 
 INTEGER_LIMIT = 1 << 62
@@ -25,7 +24,6 @@ _UNITS = {
 }
 UNITS = {name: unit_ns for unit_ns, names in _UNITS.items() for name in names.split()}
 _NUMBER = re.compile(r"([-+]?)(\d*)(?:\.(\d*))?(?:[eE]([-+]?\d{1,4}))?")
-_SPAN = re.compile(r"(-?\d{1,18}(?:\.\d{1,18})?) ?(ns|us|µs|μs|ms|s)")
 _PUNCTUATED_NUMBER = re.compile(r"[-+]?[\d,.' ’]*\d")
 _PUNCTUATION = re.compile(r"[,.' ’]")
 _DATE_AND_TIME = re.compile(  # the year first; behind it may be what Go prints of a time: +0000 UTC m=+0.01
@@ -71,12 +69,6 @@ def parse_time(value: Any) -> int | Fraction | str:
             return _parse_number(sign, whole, fraction, exponent)
     stamp = _DATE_AND_TIME.fullmatch(text)
     return _NOT_A_TIME if stamp is None else _parse_date(stamp)
-
-
-def parse_duration(text: str) -> int | None:
-    """Return the nanoseconds of a number with a unit, as Go prints them (``1.2ms``), or None."""
-    span = _SPAN.fullmatch(text)
-    return None if span is None else int(Decimal(span[1]) * UNITS[span[2]])
 
 
 def _parse_number(sign: str, whole: str, fraction: str | None, exponent: str | None) -> int | Fraction | str:

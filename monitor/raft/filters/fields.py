@@ -10,6 +10,7 @@ from operator import attrgetter
 from typing import Any
 
 from raftmon.monitor.raft.message import MessageHead
+from raftmon.setup.util.durations import SECONDS_PER_UNIT
 
 Value = int | float | bytes
 """A value in a filter. Text is UTF-8, and a flag is 0 or 1."""
@@ -17,7 +18,6 @@ Value = int | float | bytes
 BYTES = {"": 1, "B": 1, "kB": 1000, "MB": 1_000_000, "KiB": 1024, "MiB": 1024 * 1024}
 TC_BYTES = {"b": 1, "k": 1 << 10, "kb": 1 << 10, "m": 1 << 20, "mb": 1 << 20, "kbit": 1 << 7, "mbit": 1 << 17}
 """The units of tc(8), in any case."""
-_SECONDS = {"ms": Decimal("0.001"), "s": Decimal(1), "min": Decimal(60)}
 
 CONTEXT_BYTES = 8
 HEXADECIMAL = re.compile(rb"0x((?:[0-9a-fA-F]{2})*)")
@@ -83,7 +83,7 @@ MESSAGE_FIELDS: Mapping[str, FilterField] = {
     "delivered": FilterField("flag", "m.delivered"),
     "context": FilterField("bytes", "COALESCE(m.context, '')", lambda head: [head.context or b""]),
     "snapshot": FilterField("number", "COALESCE(m.snapshot_index, 0)", lambda head: head.snapshot_index or 0),
-    "time": FilterField("number", "(m.time_ns - :start_ns) / 1e9", units=_SECONDS),
+    "time": FilterField("number", "(m.time_ns - :start_ns) / 1e9", units=SECONDS_PER_UNIT),
     "op": FilterField("text", "e.operation", lambda head: _encode(head.operations), of_entries=True, ignores_case=True),
     "key": FilterField("bytes", "e.key", attrgetter("keys"), of_entries=True),
     "value": FilterField("bytes", "e.value", _read_values, of_entries=True),

@@ -13,7 +13,7 @@ _TOKEN = re.compile(
     r"""(?P<space>\s+)
     | (?P<address>(?=[0-9a-fA-F:.]*:[0-9a-fA-F.]*:)[0-9a-fA-F:.]+(?:/\d+)? | \d+\.\d+\.\d+\.\d+(?:/\d+)?)
     | (?P<hex>0x[0-9a-fA-F]+)
-    | (?P<number>\d+(?:\.\d+)?)(?P<unit>%|[A-Za-zµ]*)
+    | (?P<number>\d+(?:\.\d+)?)(?P<unit>%|[A-Za-zµμ]*)
     | (?P<name>"""
     + NAME
     + r""")

@@ -17,6 +17,7 @@ from raftmon.monitor.raft.filters.parser import FilterParser
 from raftmon.monitor.raft.filters.tokens import NAME, ColumnError, Token, complain, unescape
 from raftmon.monitor.rules.conditions import ROLES, Match
 from raftmon.setup.errors import InputError, find_near_misses
+from raftmon.setup.util.durations import MAIN_UNITS, parse_duration
 
 MAX_LENGTH = 4096
 
@@ -43,17 +44,8 @@ def did_you_mean(word: str, known: Iterable[str]) -> str:
 
 
 T = TypeVar("T")
-_TIME_MS = {
-    "us": Decimal("0.001"),
-    "µs": Decimal("0.001"),
-    "ms": Decimal(1),
-    "s": Decimal(1000),
-    "min": Decimal(60_000),
-    "h": Decimal(3_600_000),
-}
 _KBIT = {"bit": Decimal("0.001"), "kbit": Decimal(1), "Mbit": Decimal(1000), "Gbit": Decimal(1_000_000)}
 # Also accepted, in any case: the units of tc(8). Its kb are 1024 bytes, its bps are bytes per second.
-_TC_TIMES = {"usec": "0.001", "usecs": "0.001", "msec": "1", "msecs": "1", "sec": "1000", "secs": "1000"}
 TC_RATES = {
     f"{prefix}{unit}": Decimal(factor) * bits / 1000
     for unit, bits in (("bit", 1), ("bps", 8))
@@ -100,7 +92,11 @@ class Cursor(FilterParser[Match]):
 
     def time_ms(self) -> float:
         """Parse a time such as ``50ms``, and return it in milliseconds."""
-        return float(self._parse_quantity(_TIME_MS, "a time", "50ms or 2s", _TC_TIMES))
+        token = self.expect("number", "a time such as 50ms or 2s")
+        time_ms = parse_duration(token.text + token.unit, "ms")
+        if time_ms is None:
+            self.fail(f"expected a time such as 50ms or 2s (units: {', '.join(MAIN_UNITS)}), not {token}", token)
+        return float(time_ms)
 
     def byte_count(self) -> int:
         """Parse a number of bytes such as ``64kB``."""
@@ -135,7 +131,7 @@ class Cursor(FilterParser[Match]):
 
     def at_time(self) -> bool:
         """Whether the next token is a number with a unit of time."""
-        return self.here.kind == "number" and (self.here.unit in _TIME_MS or self.here.unit.lower() in _TC_TIMES)
+        return self.here.kind == "number" and parse_duration(self.here.text + self.here.unit, "ms") is not None
 
     def comparison(self) -> str:
         """Parse one of < <= > >= = !=."""

@@ -107,7 +107,6 @@ def test_logs_need_no_recording(run, ask):
         ("timeline --node n9", "n1, n2, n3"),
         ("messages --node n1=10.0.0.1", "names the nodes of a capture"),
         ("messages --trace op:failed", "timeline --ops"),
-        ("timeline --since nan", "give a second"),
     ],
 )
 def test_a_mistake_gets_advice(ask, words, advice):
