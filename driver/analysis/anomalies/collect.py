@@ -31,6 +31,7 @@ from raftmon.driver.analysis.anomalies.origins import find_origin
 from raftmon.driver.analysis.anomalies.requests import (
     HAS_COMPACTION,
     find_aborted_transaction,
+    find_clock_faults,
     find_first_defragmentation_ns,
     find_first_message_ns,
     find_revocation,
@@ -142,6 +143,7 @@ def collect(
         logged_values=frozenset() if group is None else group.list_values(key),
         anomalies=anomalies,
         revocation=find_revocation(result, wire, log),
+        clock_faults=find_clock_faults(result, log),
         aborted=find_aborted_transaction(history, involved),
         compacted_ns=find_first_message_ns(wire, HAS_COMPACTION),
         defragmented_ns=find_first_defragmentation_ns(log),

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.driver.storage.older_runs import read_offender
-from raftmon.setup.util.events import Status
+from raftmon.setup.util.events import FaultStarted, Status
 from raftmon.setup.util.run_log import RunLog
 
 
@@ -210,6 +210,7 @@ class AnomalyEvidence:
     ``revocation`` ended the anomaly's lease too early. ``aborted`` is an earlier transaction with writes that failed at
     a read. ``compacted_ns`` and ``defragmented_ns`` are when the run's first compaction and defragmentation began,
     and ``snapshot_ns`` is when its first snapshot was sent. ``shard`` is the Raft group of the key, if there are many.
+    ``clock_faults`` were in force during the life of a lease that ended too early.
     """
 
     checker: str
@@ -237,6 +238,7 @@ class AnomalyEvidence:
     logged_values: frozenset[bytes] = frozenset()
     anomalies: frozenset[str] = frozenset()
     revocation: Revocation | None = None
+    clock_faults: tuple[FaultStarted, ...] = ()
     aborted: Operation | None = None
     compacted_ns: int = NEVER
     defragmented_ns: int = NEVER

@@ -470,6 +470,21 @@ def _blame_replaced_entry(evidence: AnomalyEvidence) -> str | None:
     return None
 
 
+def _blame_shifted_clock(evidence: AnomalyEvidence) -> str | None:
+    """Return a cause if a lease ended early by a clock that a fault had changed."""
+    revocation = evidence.revocation
+    if revocation is not None and revocation.resumed_ns is not None:
+        return None
+    for fault in evidence.clock_faults:
+        when = evidence.at(fault.time_ns)
+        cause = f"a shifted clock let the lease expire early: {fault.fault} at {when}, {fault.effect}"
+        if revocation is None:  # any node may have ended the lease
+            return cause
+        if revocation.proposer in fault.nodes:
+            return f"{cause}. {revocation.proposer} revoked the lease at {evidence.at(revocation.proposed_ns)}"
+    return None
+
+
 def _blame_revocation(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a server revoked a lease that was alive. The reads that miss its keys are then right."""
     if (revocation := evidence.revocation) is None:
@@ -517,6 +532,7 @@ _SUSPICIONS: tuple[Callable[[AnomalyEvidence], str | None], ...] = (
     _blame_power_cut,
     _blame_replaced_entry,
     _blame_broken_rule,
+    _blame_shifted_clock,
     _blame_revocation,
     _blame_differing_stores,
     _blame_unsent_entries,

@@ -12,6 +12,7 @@ from raftmon.driver.checkers.lease import Lease
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.monitor.raft.database.contents import list_leaders
+from raftmon.setup.util.events import FaultStarted
 from raftmon.setup.util.run_log import RunLog
 
 HAS_COMPACTION = "id IN (SELECT message FROM entries WHERE operation = 'compaction')"
@@ -52,6 +53,20 @@ def find_revocation(result: Result, wire: sqlite3.Connection | None, log: RunLog
         if leaders and leaders[-1].node == proposer:
             resumed_ns = pause.stop_ns
     return Revocation(lease, index, proposer, proposed_ns, leader, resumed_ns)
+
+
+def find_clock_faults(result: Result, log: RunLog) -> tuple[FaultStarted, ...]:
+    """Return the faults of clocks that were in force after a lease's last renewal, if its early end is the anomaly."""
+    example = result.counterexample
+    if example is None or result.checker != Lease.name or not any(map(_found_nothing, example.operations)):
+        return ()
+    renewals = [each for each in example.operations if each.f in ("grant", "keepalive") and each.value]
+    renewed_ns = max((renewal.call_ns for renewal in renewals), default=None)
+    if renewed_ns is None:
+        return ()
+    until_ns = max(operation.last_ns for operation in example.operations)
+    in_force = (fault for fault in log.faults if fault.start_ns < until_ns and renewed_ns < (fault.stop_ns or NEVER))
+    return tuple(fault.started for fault in in_force if fault.started.fault.startswith("clock-"))
 
 
 def _found_nothing(operation: Operation) -> bool:

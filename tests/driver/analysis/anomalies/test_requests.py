@@ -10,7 +10,7 @@ from raftmon.driver.checkers.conditional_txn import Branches
 from raftmon.driver.checkers.lease import Lease
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
-from raftmon.setup.util.events import NodePaused, NodeResumed
+from raftmon.setup.util.events import FaultHealed, FaultStarted, NodePaused, NodeResumed
 from raftmon.setup.util.run_log import RunLog
 from tests.driver.analysis.anomalies import test_collect
 from tests.driver.analysis.anomalies.test_collect import entry, message
@@ -54,6 +54,36 @@ def test_a_key_that_is_gone_with_its_lease_is_no_stale_read(wire, paused, bugs):
     cause = "24 ms after it resumed" if bugs else f"n1 revoked the lease {LEASE} before its time"
     assert cause in explanation["blame"]
     assert "entry 9" in explanation["blame"]
+
+
+@pytest.mark.parametrize(
+    ("fault", "node", "period_ms", "is_decoded", "is_cause"),
+    [
+        ("clock-jump", "n1", (3000, 5000), True, True),
+        ("clock-drift", "n1", (1, 3000), False, True),
+        ("clock-jump", "n3", (3000, 5000), True, False),
+        ("clock-jump", "n1", (1, 900), True, False),
+        ("clock-jump", "n1", (4500, 5000), True, False),
+        ("slow-disk", "n1", (3000, 5000), True, False),
+    ],
+    ids=["jump", "no messages", "another node", "before the grant", "after the end", "another fault"],
+)
+def test_a_shifted_clock_is_the_cause_of_an_early_expiry(wire, fault, node, period_ms, is_decoded, is_cause):
+    row = (message(wire, 4030 * MS, "MsgApp", "n1", "n2", entries=1, index=8), f"lease {LEASE:x}")
+    wire.execute("INSERT INTO entries VALUES (?, 0, 0, 9, 1, 'lease_revoke', NULL, NULL, 0, 'f1', ?)", row)
+    operations = [
+        Operation(0, "grant", LEASE, 10, 1000 * MS, 1010 * MS, Outcome.OK),
+        Operation(0, "keepalive", LEASE, 0, 4100 * MS, 4110 * MS, Outcome.OK),
+    ]
+    start_ms, stop_ms = period_ms
+    events = [
+        FaultStarted(fault=fault, nodes=[node], lost_data={}, changes_members=False, time_ns=start_ms * MS),
+        FaultHealed(fault=fault, time_ns=stop_ms * MS),
+    ]
+
+    blame = explain_run(Lease(), operations, wire if is_decoded else None, events)["blame"]
+
+    assert (f"a shifted clock let the lease expire early: {fault}" if is_cause else "before its time") in blame
 
 
 def transact(number, steps, results, revision):
