@@ -14,7 +14,7 @@ from raftmon.driver.analysis.results.outages import read_incidents
 from raftmon.driver.analysis.results.recovery import last_reads_result
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.verdict import check_history, stores_result
-from raftmon.driver.checkers.base import Result, Valid, combine
+from raftmon.driver.checkers.base import TEST_NAME, Result, Valid, combine
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.outages import OUTAGE_MS
 from raftmon.driver.histories.readers.formats import read_history
@@ -30,6 +30,7 @@ from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.hosts import resolve_hosts
 from raftmon.driver.testing.judging import complete_facts
 from raftmon.driver.testing.outcomes import NotSetUp
+from raftmon.driver.testing.unrecorded import account_for_unrecorded
 from raftmon.driver.workloads.registry import workload
 from raftmon.monitor.stored_counters import StoredCounters
 from raftmon.setup.errors import InputError, RaftmonError
@@ -180,14 +181,20 @@ class TestHistory:
         return list(read_incidents(inner.folder, so_far, cast(StoredCounters, counters), least_ms))
 
     def check(self, workload_name: str = "register") -> list[Result]:
-        """Return every checker's result for the history so far. It is *unknown* if the final data were not read."""
+        """Return every checker's result for the history so far. It is *unknown* if the final data were not read.
+
+        An anomaly fails the test at its end in any case. A test that expects one needs ``judge=False``.
+        """
         folder = self._cluster.inner.folder
+        activity = self._cluster.activity
+        if workload_name != "register":  # the default must not replace the checkers that the history selects
+            activity.workload = activity.workload or workload_name
+
+        unrecorded = account_for_unrecorded(folder, activity, live=True)
         facts = RunFacts(final_reads=self._cluster.final_reads)
         results = check_history(folder, workload_name) + last_reads_result(read_history(folder.path), facts, ())
-
-        activity = self._cluster.activity
-        activity.workload = activity.workload or workload_name
-        activity.checked += results
+        if unrecorded.doubtful:
+            results.append(Result(Valid.UNKNOWN, TEST_NAME, f"unknown: {unrecorded.describe_doubtful()}"))
         return results
 
     def assert_valid(self, workload_name: str = "register") -> None:
@@ -208,7 +215,6 @@ class TestHistory:
         inner = self._cluster.inner
         ask_stores(inner, timeout_s)
         results = stores_result(inner.folder, inner.topology.node_names())
-        self._cluster.activity.checked += results
         if not results:
             raise RaftmonError(f"{inner.system} has no hash of its stores that could be compared")
         assert combine(results) is Valid.YES, "\n".join(result.sentence for result in results)

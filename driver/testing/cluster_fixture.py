@@ -22,7 +22,7 @@ from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 from raftmon.driver.analysis.applications.events import read_application_events
 from raftmon.driver.analysis.applications.verdict import check_holders
 from raftmon.driver.analysis.results.results import FinalReads
-from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.checkers.base import Result
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.run.applications.commands import parse_command, path_with_tools
 from raftmon.driver.run.applications.instance import Application, InstanceSpec
@@ -57,7 +57,7 @@ from raftmon.driver.testing.grpc_tunnel import tunnel_grpc
 from raftmon.driver.testing.hosts import Names, flatten, resolve_host, resolve_hosts
 from raftmon.driver.testing.members_fixture import TestMembers
 from raftmon.driver.testing.outcomes import note
-from raftmon.driver.testing.plain_writes import watch_writes
+from raftmon.driver.testing.plain_writes import PlainWrites
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS, RecordedClient
 from raftmon.driver.testing.recorded_messages import Message, select_by_filter
 from raftmon.driver.testing.run_warnings import Notice, RunWarnings
@@ -74,7 +74,8 @@ class Activity:
     """What tests did with a cluster, as far as the verdict depends on it.
 
     ``workload`` names the checkers of the history. ``ran_workload`` is whether clients worked until their final reads.
-    ``checked`` are the results that ``history.check`` returned. ``failed`` is whether a test failed by itself.
+    ``failed`` is whether a test failed by itself. From ``program_since_ns`` on, a program or library of the test could
+    reach the nodes. ``has_outside_backup`` is whether the nodes got data that the test has not written.
     ``given_rules`` are the names of the rules that come from the command line, and not from a test.
     ``ending_bug`` has cut the last test short. The checkers ``required_checks`` count even with ``judge=False``.
     """
@@ -84,12 +85,11 @@ class Activity:
     workload: str = ""
     ran_workload: bool = False
     client_counts: dict[str, Any] = field(default_factory=dict)
-    used_plain_client: bool = False
-    plain_keys: set[str] = field(default_factory=set)  # that ``cluster.client`` has changed
-    checked: list[Result] = field(default_factory=list)
+    plain_writes: PlainWrites = field(default_factory=PlainWrites)
+    program_since_ns: int | None = None
+    has_outside_backup: bool = False
     known_bugs: dict[str, KnownBugRow] = field(default_factory=dict)  # that the server has shown, by name
     failed: bool = False
-    checked_holders: Result | None = None
     given_rules: set[str] = field(default_factory=set)
     warnings: RunWarnings = field(default_factory=RunWarnings)
     undone_periods_ns: list[tuple[int, int]] = field(default_factory=list)  # from a backup to its restore
@@ -97,10 +97,9 @@ class Activity:
     ending_bug: KnownBug | None = None
     required_checks: set[str] = field(default_factory=set)
 
-    @property
-    def saw_anomaly(self) -> bool:
-        """Whether a test has had an invalid result. If it passes nevertheless, it expected the anomaly."""
-        return any(result.valid is Valid.NO for result in self.checked)
+    def note_program(self) -> None:
+        """Note that from now on, requests may come from a client whose calls raftmon does not see."""
+        self.program_since_ns = self.program_since_ns or time.monotonic_ns()
 
 
 @stays_on_router(but=("client", "connect", "recorded"))
@@ -116,11 +115,12 @@ class TestCluster:
 
     def __init__(self, cluster: Cluster, client_timeout_s: float = 5.0) -> None:
         self.inner = cluster
-        self.activity = Activity(time.monotonic_ns())
+        self.activity = Activity(time.monotonic_ns(), has_outside_backup=bool(cluster.restore_count))
         cluster.begin_clock(self.activity.began_ns)
         cluster.own_client_hosts.clear()
         self.spent = False
         self.thorough = False  # whether the test's marker has ``thorough=True``
+        self.is_judged = True  # False if the marker has ``judge=False``
         self.final_reads = FinalReads()
         self.worked = False  # whether clients have run a workload
         self._timeout_s = client_timeout_s
@@ -158,6 +158,7 @@ class TestCluster:
     @property
     def endpoints(self) -> list[str]:
         """The nodes' addresses for clients, as ``ADDRESS:PORT``, in the order of ``nodes``."""
+        self.activity.note_program()
         return self.inner.endpoints
 
     @property
@@ -182,7 +183,7 @@ class TestCluster:
         the thread reaches what that node serves on 127.0.0.1.
         """
         host = resolve_host(self, "cluster.on", host, clients=True)
-        self.activity.used_plain_client = True
+        self.activity.note_program()
         with on_router():
             tunnel_grpc()
         with on_host(host):
@@ -206,8 +207,8 @@ class TestCluster:
         host = resolve_host(self, "cluster.spawn", host, nodes=False, clients=True)
         env = {"PATH": path_with_tools(self.inner.options.system_options.get("server")), **(env or {})}
         words = parse_command(argv, "cluster.spawn", env["PATH"])
+        self.activity.note_program()
         application = self.inner.spawn(InstanceSpec(host, words, env, check, user=find_user(user, "cluster.spawn")))
-        self.activity.used_plain_client = True
         self.spent = True  # the verdict on the program belongs to this test
         return application
 
@@ -225,11 +226,9 @@ class TestCluster:
     def check_holders(self) -> Result:
         """Check that no two programs have held the same lock at once, so far.
 
-        Assert on the result: once you have fetched a conflict here, it no longer fails the test automatically.
+        A conflict fails the test at its end in any case. A test that expects one needs ``judge=False``.
         """
-        result = check_holders(read_application_events(self.inner.folder.path))
-        self.activity.checked_holders = result
-        return result
+        return check_holders(read_application_events(self.inner.folder.path))
 
     def _find_applications(self, host: str) -> list[Application]:
         applications = self.inner.applications.on_host(host)
@@ -240,33 +239,35 @@ class TestCluster:
     def client(self, node: str) -> Client:
         """Return a client of that node for the test's own thread. Each call returns the same client.
 
-        The history does not contain its operations, so a recorded client should not read what it wrote.
+        The history lacks its reads. It gets the writes of those keys that a recorded client uses, too.
         """
-        self.activity.used_plain_client = True
         node = resolve_host(self, "cluster.client", node)
         key = (find_client_host(), node)
         if key not in self._clients:
             self._clients[key] = self.connect(node)
-            watch_writes(self._clients[key], self.activity.plain_keys)
         return self._clients[key]
 
     def recorded(self, node: str, timeout_s: float | None = None) -> RecordedClient:
         """Return a new client of that node. All its operations are recorded in the history, and checked."""
         node = resolve_host(self, "cluster.recorded", node)
-        if self.inner.restore_count > len(self.activity.undone_periods_ns):  # it can read the keys of an initial backup
-            self.activity.used_plain_client = True
         if self._events is None:
             self._events = EventWriter(self.inner.folder.history, FIRST_PROCESS)
-        inner = self.connect(node, timeout_s)
+        inner = self._connect(node, timeout_s)
         self._recorded.append(RecordedClient(inner, node, self._events, self._processes))
         return self._recorded[-1]
 
     def connect(self, node: str, timeout_s: float | None = None) -> Client:
-        """Return a new client of that node, which the caller closes. The history does not contain its operations."""
+        """Return a new client of that node, which the caller closes. It is as plain as that of ``client``."""
+        node = resolve_host(self, "cluster.connect", node)
+        client = self._connect(node, timeout_s)
+        if not self.activity.plain_writes.watch(client, node):
+            self.activity.note_program()
+        return client
+
+    def _connect(self, node: str, timeout_s: float | None) -> Client:
         timeout_s = self._timeout_s if timeout_s is None else timeout_s
         topology = self.inner.topology
-        server = topology.host(resolve_host(self, "cluster.connect", node))
-        client = open_client(self.inner.adapter, server, timeout_s, topology)
+        client = open_client(self.inner.adapter, topology.host(node), timeout_s, topology)
         if (host := find_client_host()) is not None:
             keep_on_host(client, host)
         self.inner.own_client_hosts.add(host)
@@ -506,7 +507,7 @@ class TestCluster:
         self.inner.restore(path, shlex.split(flags) if isinstance(flags, str) else flags)
         self._down_as.clear()
         self.activity.undone_periods_ns.append((self._backups_ns.get(path, 0), time.monotonic_ns()))
-        self.activity.used_plain_client |= path not in self._backups_ns
+        self.activity.has_outside_backup |= path not in self._backups_ns
         self.inner.wait_ready(nodes=self.inner.topology.nodes)
         self.inner.inspect_restored()
 

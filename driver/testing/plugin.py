@@ -136,10 +136,15 @@ def _add_circumstances(item: pytest.Item, error: BaseException) -> None:
 
 
 def _conclude(item: pytest.Item) -> None:
-    """End a thorough directed test with a heal under the oracle of progress, and report crashes of removed members."""
+    """End a directed test with a heal under the oracle of progress, and report crashes of removed members."""
     raft = getattr(item, "funcargs", {}).get("_steering")
-    if raft is not None and raft.cluster.thorough and not raft.has_recovered:
-        raft.heal_at_end()
+    if raft is not None and raft.cluster.is_judged and not raft.has_recovered:
+        from raftmon.driver.testing.callers import is_own_file
+        from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
+
+        # A shipped test that damages or removes a node declares it in ``may_exit``.
+        if is_own_file(str(item.path)) or is_cluster_intact(raft.cluster):
+            raft.heal_at_end()
     if _CLUSTER in item.stash:
         from raftmon.driver.testing.features import report_parting_crashes
 

@@ -27,7 +27,6 @@ class Notice(NamedTuple):
     sentence: str
     place: Place | None = None
     advice: str = ""
-    may_fail: bool = True  # whether ``-W error`` makes it a failure
 
     def __str__(self) -> str:
         return f"{self.sentence}{self.advice}"
@@ -142,7 +141,4 @@ def issue_warnings(notices: Iterable[Notice], test: Place) -> Iterator[str]:
         try:
             warnings.warn_explicit(str(notice), RaftmonWarning, place.file, place.line)
         except RaftmonWarning:
-            if notice.may_fail:
-                yield f"{place}: RaftmonWarning: {notice}"
-            else:
-                warnings.showwarning(RaftmonWarning(str(notice)), RaftmonWarning, place.file, place.line)
+            yield f"{place}: RaftmonWarning: {notice}"

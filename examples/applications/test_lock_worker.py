@@ -22,6 +22,7 @@ def depose_holder(cluster, command):
     eventually(lambda: "lost the lock" in workers[holder].output(), "that the old holder notices its loss")
 
 
+@pytest.mark.cluster(judge=False)  # two holders would fail the test
 def test_a_lease_alone_allows_two_holders(cluster):
     depose_holder(cluster, WORKER)
     assert cluster.check_holders().valid == "invalid"

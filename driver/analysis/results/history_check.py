@@ -17,6 +17,7 @@ from raftmon.driver.analysis.results.conclusions import (
 from raftmon.driver.analysis.results.outcome_of_test import counts_in_test, result_of_test, select_results
 from raftmon.driver.analysis.results.recovery import ABOUT_NODES, kept_last_reads, read_kept_results
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
+from raftmon.driver.analysis.results.unrecorded_keys import drop_unrecorded_keys
 from raftmon.driver.analysis.results.verdict import stores_result
 from raftmon.driver.analysis.results.wire import wire_results
 from raftmon.driver.checkers.assumptions import Assumptions
@@ -56,6 +57,7 @@ def check_history(
     show_progress: Callable[[str], contextlib.AbstractContextManager[object]] = contextlib.nullcontext,
 ) -> HistoryCheck:
     """Check a recorded history. Each checker runs inside ``show_progress(its name)``."""
+    history = drop_unrecorded_keys(history)
     run_config = history.meta.config.get("config", history.meta.config)
     workload = str(run_config.get("workload", "")) if isinstance(run_config, dict) else ""
     if config.checkers:

@@ -161,16 +161,16 @@ def committed_puts(
             commit = bisect.bisect_left(indexes, log_index)
             if commit == len(indexes) or term != final_terms.get(log_index):
                 continue
-            key = keys.find(recorded_key, _workload_text(value, unpack)) if recorded_key in keys else recorded_key
+            key = keys.find(recorded_key, workload_text(value, unpack)) if recorded_key in keys else recorded_key
             is_truncated = value is not None and len(value) != size
             if captured or (is_truncated and long_values is None):
                 text = recorded_text(value or b"", size)
             elif long_values is None:
-                text = _workload_text(value, unpack)
+                text = workload_text(value, unpack)
             elif is_truncated:
                 text = long_values.name_entry(key, value, size)
             else:  # a value may be long in only some of its spellings
-                text = long_values.name_written(key, _workload_text(value, unpack))
+                text = long_values.name_written(key, workload_text(value, unpack))
 
             unconditional = (
                 not captured and names[operation] == WRITE and (auth_index is None or log_index < auth_index)
@@ -180,7 +180,7 @@ def committed_puts(
                 yield Committed(term, log_index, key, text, at_ns, group, part, is_truncated)
 
 
-def _workload_text(value: bytes | None, unpack: Callable[[Any], Any]) -> Any:
+def workload_text(value: bytes | None, unpack: Callable[[Any], Any]) -> Any:
     """Return the text of a value that raftmon's own clients wrote. They store JSON, in the workload's encoding."""
     try:
         return same_text(None if value is None else unpack(orjson.loads(value)))
@@ -445,7 +445,7 @@ def unread_wire(counters: Mapping[str, Any] | None, system: str, nodes: object =
             f"this version or configuration of {system} may use a protocol that raftmon cannot read"
         )
     if not unread:
-        if not _is_described(system) and recorder.get("bytes", 0) < _SILENT_BYTES:
+        if not is_described(system) and recorder.get("bytes", 0) < _SILENT_BYTES:
             return None
         return (
             f"0 Raft messages read in {recorder.get('packets', 0):,} packets between nodes, so Raft's rules and the "
@@ -518,7 +518,7 @@ def _compare_with_log(
     puts = list(committed_puts(connection, history, unpack, captured=captured, long_values=long_values))
 
     # The clients of a TOML file mark their values, so no other entry changes their keys.
-    is_marked = not captured and _is_described(str(folder.config.get("system")))
+    is_marked = not captured and is_described(str(folder.config.get("system")))
     unsaid = [] if is_marked else unsaid_operations(connection, any_client=captured)
     has_void_copy = (captured and _has_refused_copy(history)) or _has_copy_during_alarm(connection, history)
     if has_void_copy or (long_values is not None and long_values.has_indistinct_failure):
@@ -543,7 +543,8 @@ def _compare_with_log(
     return results
 
 
-def _is_described(system: str) -> bool:
+def is_described(system: str) -> bool:
+    """Whether a TOML file describes the system."""
     return has_suffix(system, ".toml")
 
 

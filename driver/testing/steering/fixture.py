@@ -464,8 +464,8 @@ class TestRaft(SteeredNetwork):
         return self._repeat(node, lambda client: client.read(key), f"a read through {node}")
 
     def _first_try(self, what: str) -> contextlib.AbstractContextManager[None]:
-        """Return a block for a request that a thorough test may repeat only with an excuse."""
-        if not self.cluster.thorough:
+        """Return a block for a request that a judged test may repeat only with an excuse."""
+        if not self.cluster.is_judged:
             return contextlib.nullcontext()
         return first_try(self.cluster, f"{what} failed", _REQUEST_S)
 

@@ -17,6 +17,7 @@ from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
 from raftmon.driver.testing.steering.advice import suggest_traits
 from raftmon.driver.testing.steering.messages import Message, MessageLog
+from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
 from raftmon.monitor.fidelity import describe_starvation
 from raftmon.monitor.message_rules.calls import NO_COPIES
 from raftmon.monitor.message_rules.reach import reach_of
@@ -174,7 +175,7 @@ class SteeredNetwork:
     def within(self, ask: Callable[[], T | None], timeout_s: float) -> T | None:
         """Return the first true result of ``ask`` within a time, or None. A client's error counts as *not yet*.
 
-        The test fails at once if a node that was restarted ends by itself. In a thorough test, any node counts.
+        The test fails at once if a node ends by itself. After damage or new members, only restarted nodes count.
         """
 
         def poll() -> T | None:
@@ -243,11 +244,15 @@ class SteeredNetwork:
         # The verdict on the run judges the crashes of nodes that were started again, because a fault may excuse them.
         inner = self.cluster.inner
         for death in inner.lives.list_lasting_deaths():
-            is_watched = self.cluster.thorough or inner.node_processes[death.node].restarts
-            if is_waiting and (death.node in self.may_exit or not is_watched):
+            if is_waiting and (death.node in self.may_exit or not self._is_watched(death.node)):
                 continue
             if inner.lives.claim(death) and death.node not in self.may_exit:
                 raise RuleBroken(death.describe_with_log())
+
+    def _is_watched(self, node: str) -> bool:
+        """Whether a node's end fails a step that waits."""
+        was_restarted = bool(self.cluster.inner.node_processes[node].restarts)
+        return was_restarted or (self.cluster.is_judged and is_cluster_intact(self.cluster))
 
     def _give_up(self, what: str) -> NoReturn:
         self._require_alive()

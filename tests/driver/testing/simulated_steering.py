@@ -348,7 +348,7 @@ def _make_cluster(world):
         nodes=nodes,
         members=SimpleNamespace(add=world.add_member),
         folder="",
-        thorough=False,
+        is_judged=False,
         activity=SimpleNamespace(warnings=SimpleNamespace(auxiliary_rules=set())),
         others=lambda node: [other for other in nodes if other != node],
         recorded=connect,

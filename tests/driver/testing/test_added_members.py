@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftmon.driver.analysis.results.verdict import store_words
 from raftmon.setup.errors import InputError
 from raftmon.testing import eventually
 
@@ -58,4 +59,4 @@ def test_the_last_voter_is_read_and_compared_and_loses_no_write(cluster, clients
 
     history.assert_stores_equal()
     assert list(cluster.final_reads.by_node) == ["n3"]
-    assert list(cluster.activity.checked[-1].details["stores"]) == ["n3"]
+    assert list(store_words(cluster.inner.folder)) == ["n3"]

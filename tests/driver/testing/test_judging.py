@@ -40,6 +40,39 @@ def test_stale_read(cluster):
     read_stale(cluster)
 
 @local_reads
+def test_fetched_stale_read(cluster, history):
+    read_stale(cluster)
+    assert history.check()
+
+@local_reads
+def test_stale_read_after_a_plain_write(cluster):
+    cluster.client("leader").write("x", 0)
+    eventually(lambda: all(cluster.client(node).read("x") == 0 for node in cluster.nodes), "the value everywhere")
+    read_stale(cluster)
+
+def put_by_tool(cluster, key):
+    tool = cluster.spawn("c1", ["etcdctl", "--endpoints", cluster.endpoints[0], "put", key, "7"])
+    eventually(lambda: not tool.alive, "the end of etcdctl")
+
+@pytest.mark.filterwarnings("error::raftmon.testing.RaftmonWarning")
+def test_write_of_a_tool(cluster, history):
+    cluster.recorded("n1").write("y", 1)
+    put_by_tool(cluster, "y")
+    assert cluster.recorded("n1").read("y") == 7
+    assert "invalid" not in [result.valid for result in history.check()]
+
+@local_reads
+def test_stale_read_beside_a_tool(cluster):
+    put_by_tool(cluster, "y")
+    cluster.recorded("n1").read("y")
+    read_stale(cluster)
+
+@one_node
+def test_write_of_a_tool_without_messages(cluster):
+    put_by_tool(cluster, "y")
+    cluster.recorded("n1").read("y")
+
+@pytest.mark.cluster(serializable=True, judge=False)
 def test_expected_stale_read(cluster, history):
     read_stale(cluster)
     assert "invalid" in [result.valid for result in history.check()]
@@ -119,6 +152,10 @@ def cases(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     ("name", "beginning", "detail"),
     [
         ("stale_read", "failure: invalid", "cause: "),
+        ("fetched_stale_read", "failure: invalid", "cause: "),
+        ("stale_read_after_a_plain_write", "failure: invalid", "'x'"),
+        ("stale_read_beside_a_tool", "failure: invalid", "'x'"),
+        ("write_of_a_tool_without_messages", "failure: unknown", "no recorded client wrote a value that was read"),
         ("crash", "failure: invalid: n1 ended by itself", "exit code"),
         ("crash_in_the_first_attempt", "failure: invalid: n1 ended by itself", "the node is gone"),
         ("different_stores", "failure: invalid", "hash-differs"),
@@ -131,6 +168,11 @@ def test_a_test_without_an_assertion_gets_the_verdict_on_its_run(cases, name: st
     assert cases[name].startswith(beginning), cases[name]
     assert detail in cases[name]
     assert ".py" not in cases[name], "a verdict has no traceback"
+
+
+def test_the_write_of_a_tool_leaves_out_its_key_with_a_warning(cases):
+    assert cases["write_of_a_tool"].startswith("failure: test_theirs.py")  # the test makes warnings errors
+    assert "RaftmonWarning: the history of 'y' was not checked" in cases["write_of_a_tool"]
 
 
 @pytest.mark.parametrize(

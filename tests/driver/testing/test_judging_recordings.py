@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -12,12 +13,14 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.analysis.results.history_check import CheckConfig, check_history
 from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.checkers.base import Valid, combine
+from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.older_runs import upgrade_results
 from raftmon.driver.storage.stored_results import TestRow as Row
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.driver.testing.judging import judge_test
-from raftmon.driver.testing.plain_writes import watch_writes
+from raftmon.driver.testing.plain_writes import PlainWrites
+from raftmon.driver.testing.recorded_client import FIRST_PROCESS
 from raftmon.driver.testing.stored_outcome import save_outcome
 from tests.driver.analysis.results.test_outages import list_outages
 from tests.driver.analysis.results.test_verdict_assembly import Run, change_a_hash
@@ -120,17 +123,66 @@ def test_seconds_count_from_the_first_operation_and_idle_clients_have_no_outage(
         assert list_outages(history, {}, run.facts, least_ms=1500) == []
 
 
-@pytest.mark.parametrize(
-    ("suffix", "error", "is_checked"),
-    [("", None, False), ("", Indefinite("late"), False), ("", Definite("no"), True), ("-other", None, True)],
-)
-def test_a_plain_client_may_write_a_value_that_the_history_has_too(run, suffix, error, is_checked):
-    recorded = next(operation for operation in read_history(run.folder.path) if operation.f == "write")
-    activity = Activity(run.facts.began_ns, ran_workload=True, used_plain_client=True)
-    client = SimpleNamespace(write=Mock(side_effect=error))
-    watch_writes(client, activity.plain_keys)
-    with contextlib.suppress(Definite, Indefinite):
-        client.write(recorded.key + suffix, recorded.value)
+def read_now(run, key, value):
+    """Add to the history a read that returns this value."""
+    history = read_history(run.folder.path)
+    process = FIRST_PROCESS + 2 * len(history)
+    call_ns = max(time.monotonic_ns(), int(history.columns.call_ns.max())) + 10**9  # the run has another boot's clock
+    with contextlib.closing(EventWriter(run.folder.history, process)) as events:
+        events.put(call_ns, process, "invoke", "read", key, None, {"node": "n1"})
+        events.put(call_ns + 1000, process, "ok", "read", key, value, {})
 
-    results, _ = judge_test(run.folder, run.facts, activity)
-    assert ("register" in results.checkers) == is_checked
+
+def call_plainly(method, *arguments, error=None):
+    """Return what a plain client remembers of one call."""
+    writes = PlainWrites()
+    client = SimpleNamespace(**{method: Mock(side_effect=error)})
+    writes.watch(client, "n1")
+    with contextlib.suppress(Definite, Indefinite):
+        getattr(client, method)(*arguments)
+    return writes
+
+
+@pytest.mark.parametrize(
+    ("key", "error", "found", "verdict"),
+    [
+        ("x", None, 1, Valid.YES),
+        ("x", Indefinite("late"), 1, Valid.YES),
+        ("x", Definite("no"), 1, Valid.NO),
+        ("x", None, 2, Valid.NO),
+        ("x", None, None, Valid.NO),
+        ("other", None, 1, Valid.NO),
+    ],
+)
+def test_a_plain_write_of_a_recorded_key_is_checked_like_a_recorded_one(run, key, error, found, verdict):
+    run.folder.messages.unlink()  # which lack this write
+    writes = call_plainly("write", key, 1, error=error)
+    read_now(run, "x", found)
+    assert judge(run, plain_writes=writes) is verdict
+
+
+@pytest.mark.parametrize(("wrong_key", "verdict"), [("x", Valid.YES), ("k0", Valid.NO)])
+@pytest.mark.parametrize("call", [("append", "x", 1), ("write", "x", b"1"), ("transact", {}, {"x": 1})])
+def test_a_change_that_a_history_cannot_hold_leaves_out_only_its_key(run, call, wrong_key, verdict):
+    writes = call_plainly(*call)
+    read_now(run, "x", None)
+    read_now(run, wrong_key, -7)
+    assert judge(run, plain_writes=writes) is verdict
+    assert any("the history of 'x' was not checked" in text for text in run.folder.results()["sentences"])
+
+
+def test_a_program_does_not_excuse_a_value_that_the_log_lacks(run):
+    read_now(run, "k0", -7)
+    assert judge(run, program_since_ns=1) is Valid.NO
+
+
+def test_without_the_log_it_is_unknown_whether_a_program_wrote_a_value(run):
+    run.folder.messages.unlink()
+    read_now(run, "k0", -7)
+    assert judge(run, program_since_ns=1) is Valid.UNKNOWN
+
+
+@pytest.mark.parametrize(("key", "verdict"), [("x", Valid.YES), ("k0", Valid.NO)])
+def test_a_backup_explains_only_the_first_value_of_a_key(run, key, verdict):
+    read_now(run, key, -7)
+    assert judge(run, has_outside_backup=True) is verdict

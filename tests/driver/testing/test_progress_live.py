@@ -11,9 +11,12 @@ from raftmon.driver.testing.outcomes import BadVerdict, Ending
 from raftmon.driver.testing.scripts.raft.test_awkward_states import BROKEN_SNAPSHOTS
 from raftmon.driver.testing.scripts.raft.transfers import allow_snapshot, miss_writes
 from raftmon.driver.testing.steering.progress import replication, under_load, watch
+from raftmon.driver.testing.steering.progress import watch as watch_module
 from raftmon.driver.testing.steering.progress.under_load import LoadProgress
 from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.events import RuleRemoved
+from raftmon.setup.util.waiting import eventually
 from raftmon.testing import RuleBroken
 from raftmon.testing import replication as replicating
 
@@ -100,11 +103,8 @@ def test_silence_is_unknown(raft, monkeypatch):
 
 @pytest.mark.filterwarnings("ignore:the fault cut showed no effect")
 @pytest.mark.filterwarnings("ignore:rule r. matched nothing")  # it is only added, and need not act
-def test_the_oracle_counts_only_in_a_thorough_test_with_an_undisturbed_majority(cluster, monitor):
+def test_the_oracle_counts_only_with_an_undisturbed_majority(cluster, monitor):
     progress = LoadProgress(cluster)
-    assert progress.watch() is None
-
-    cluster.thorough = True
     assert progress.watch().period.nodes == {"n1", "n2", "n3"}
     with monitor.rule("n1->n2 delay 1ms"):
         assert progress.watch() is None
@@ -118,9 +118,27 @@ def test_the_oracle_counts_only_in_a_thorough_test_with_an_undisturbed_majority(
     progress.close()
 
 
+@pytest.mark.filterwarnings("ignore:rule r. matched nothing")
+@pytest.mark.cluster(spares=1)
+def test_a_rule_that_is_over_and_a_new_voter_end_the_oracles_period(cluster, monitor, monkeypatch):
+    monkeypatch.setattr(watch_module, "find_stall", lambda *_: "stuck")
+    with contextlib.closing(LoadProgress(cluster)) as progress:
+        watch = progress.watch()
+        with pytest.raises(RuleBroken, match="stuck"):
+            watch.check()
+        with monitor.rule("n1->n2 delay 1ms"):
+            cluster.client("n1").write("x", 1)
+        eventually(lambda: cluster.inner.folder.read_log().select(RuleRemoved), "the end of the rule in the log")
+        watch.check()
+
+        watch = progress.watch()
+        cluster.members.add("n4", start=False)
+        watch.check()
+        assert progress.watch() is None
+
+
 @pytest.mark.extended
 def test_a_follower_that_gets_no_entries_after_the_load_is_stuck(cluster, monitor, monkeypatch):
-    cluster.thorough = True
     leader, follower = cluster.leader(), cluster.followers()[0]
     monkeypatch.setattr(replication, "MOST_BEATS", 8)
     monkeypatch.setattr(under_load, "is_user_rule", lambda *_: False)  # the rule stands for a faulty leader

@@ -13,12 +13,15 @@ from raftmon.driver.storage.rule_owners import is_user_rule
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.consequences import cuts_links, undisturbed_majority
 from raftmon.driver.testing.steering.messages import MessageLog
+from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
 from raftmon.driver.testing.steering.progress.replication import find_reign
 from raftmon.driver.testing.steering.progress.watch import ProgressWatch
 from raftmon.setup.topology import Link
+from raftmon.setup.util.events import FaultStarted, NodePaused, RulesChanged, RulesPaused
 
 _STOP_NODES = ("kill-", "stop-", "pause-", "power-cut")
 """How the names of the faults begin that only stop nodes."""
+_DISTURBANCES = (FaultStarted, NodePaused, RulesChanged, RulesPaused)
 _USUAL_WAIT_S = 10.0
 """Shorter waits are not worth reading the many messages of a cluster under load."""
 _POLL_S = 0.2
@@ -26,7 +29,7 @@ _STATUS_S = 1.0
 
 
 class LoadProgress:
-    """Watches a thorough test while no fault or rule is in force, except that a minority is stopped or cut off."""
+    """Watches a test while no fault or rule is in force, except that a minority is stopped or cut off."""
 
     def __init__(self, cluster: TestCluster) -> None:
         inner = cluster.inner
@@ -107,9 +110,9 @@ class LoadProgress:
         return bool(reign and reign.list_lagging(reign.last_index))
 
     def _find_majority(self, stopping: Collection[str], cut: Collection[Link]) -> Collection[str]:
-        """Return the nodes that must make progress. There are none while a rule of the user is in force."""
+        """Return the nodes that must make progress. None must under a user's rule, or after damage."""
         inner = self._cluster.inner
-        if not self._cluster.thorough:
+        if not is_cluster_intact(self._cluster):
             return ()
         if inner.monitor is not None:
             counters = inner.monitor.stats()
@@ -119,11 +122,17 @@ class LoadProgress:
         down = [node for node in nodes if node in stopping or node not in inner.alive() or inner.stopped(node)]
         return undisturbed_majority(nodes, down, cut)
 
+    def _is_disturbed_since(self, since_ns: int) -> bool:
+        """Whether the test has added a fault or rule, even one that is over, or has changed the members."""
+        events = self._cluster.inner.folder.read_log().events
+        has_event = any(isinstance(event, _DISTURBANCES) and event.time_ns > since_ns for event in events)
+        return has_event or not is_cluster_intact(self._cluster)
+
     def _begin(self, majority: Collection[str]) -> ProgressWatch | None:
         inner = self._cluster.inner
         if len(majority) < 2 or not self._has_messages:
             return None
         self._log = self._log or MessageLog(inner.folder.path, [host.name for host in inner.topology.hosts()])
-        watch = ProgressWatch(inner, self._log, majority)
+        watch = ProgressWatch(inner, self._log, majority, is_disturbed_since=self._is_disturbed_since)
         watch.postpone(_USUAL_WAIT_S)
         return watch

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 
 from raftmon.adapters.raft_traits import traits_of
@@ -36,12 +36,17 @@ class NoProgress(BadVerdict):
 class ProgressWatch:
     """Watches a period from now on, in which ``nodes`` are a majority that nothing disturbs.
 
-    The period ends unjudged when a node stops or starts, or the rules change. ``patience_s`` is long enough for the
-    oracle to reach its bounds.
+    The period ends unjudged when a node stops or starts, or the rules change, or if ``is_disturbed_since`` its start.
+    ``patience_s`` is long enough for the oracle to reach its bounds.
     """
 
     def __init__(
-        self, cluster: Cluster, log: MessageLog, nodes: Collection[str], leaving: Collection[str] = ()
+        self,
+        cluster: Cluster,
+        log: MessageLog,
+        nodes: Collection[str],
+        leaving: Collection[str] = (),
+        is_disturbed_since: Callable[[int], bool] = lambda _since_ns: False,
     ) -> None:
         codec = spoken_codec(cluster.adapter, cluster.codecs)
         traits = traits_of(cluster.adapter)
@@ -57,6 +62,7 @@ class ProgressWatch:
         self.patience_s = max(start_limit_s(cluster.options.start_timeout_s), rounds_s)
         self._cluster = cluster
         self._log = log
+        self._is_disturbed_since = is_disturbed_since
         self._conditions = self._read_conditions()
         self._next_check_s = time.monotonic() + _CHECK_EVERY_S
         self._ended_ns: int | None = None
@@ -137,7 +143,8 @@ class ProgressWatch:
         """Whether the period still lasts, and its messages were understood."""
         if self._ended_ns is not None:
             return self._was_intact and not self._log.list_doubts()
-        return self._read_conditions() == self._conditions and not self._log.list_doubts()
+        is_unchanged = self._read_conditions() == self._conditions
+        return is_unchanged and not self._is_disturbed_since(self.period.began_ns) and not self._log.list_doubts()
 
     def _read_conditions(self) -> tuple[object, ...]:
         cluster = self._cluster

@@ -1,0 +1,150 @@
+"""Accounts for the writes of a test that did not go through a recorded client.
+
+A value that no recorded client wrote is also what a faulty server returns. So a key is left out only on other evidence:
+the plain client's call, a backup, or an entry of the log while a program of the test could send one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from raftmon.driver.analysis.results.spellings import RespelledKeys
+from raftmon.driver.analysis.results.unrecorded_keys import UNRECORDED_KEYS
+from raftmon.driver.analysis.results.wire import is_described, operation_effects, unsaid_operations, workload_text
+from raftmon.driver.checkers.wire.checker import Wire, same_text, written_value
+from raftmon.driver.histories.history import History, is_pair
+from raftmon.driver.histories.operation import Operation
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.quantities import enumerated
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.testing.cluster_fixture import Activity
+from raftmon.monitor.raft.database.reading import open_messages
+from raftmon.monitor.raft.message import CONDITIONAL, WRITE
+from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.setup.errors import RaftmonError
+
+_SHOWN_KEYS = 5
+_ADVICE = "write with cluster.recorded, or give the other writer its own keys"
+_FIRST_SENT = """
+    SELECT operation, key, value, value_size, min(time_ns) FROM entries JOIN messages ON messages.id = message
+    WHERE key != '' GROUP BY grp, entries.log_index, entries.term, part, operation, key
+"""
+
+
+class Unrecorded(NamedTuple):
+    """The keys that are left out. Another client has changed the ``certain`` ones, and may have the ``doubtful``."""
+
+    certain: set[str]
+    doubtful: set[str]
+
+    def describe_certain(self) -> str:
+        """Return the warning about the ``certain`` keys."""
+        return f"the history of {_name(self.certain)} was not checked, because of a write that it lacks: {_ADVICE}"
+
+    def describe_doubtful(self) -> str:
+        """Return why the ``doubtful`` keys make the verdict unknown."""
+        return (
+            f"no recorded client wrote a value that was read from {_name(self.doubtful)}, and the messages do not show "
+            f"whether a program of the test did: {_ADVICE}"
+        )
+
+
+def _name(keys: set[str]) -> str:
+    names = [repr(key) for key in sorted(keys)]
+    if len(names) > _SHOWN_KEYS:
+        names[_SHOWN_KEYS:] = [f"{len(names) - _SHOWN_KEYS:,} more"]
+    return enumerated(names)
+
+
+def account_for_unrecorded(folder: RunFolder, activity: Activity, *, live: bool = False) -> Unrecorded:
+    """Add the plain clients' writes of recorded keys to the history. Save and return the keys that still lack writes.
+
+    ``live`` is whether the cluster still runs.
+    """
+    if not folder.history.exists():
+        return Unrecorded(set(), set())
+    history = read_history(folder.path)
+    keys = {same_text(operation.key) for operation in history} - {None}
+    has_registers = history.functions() <= Wire.functions and activity.workload in ("", "register")
+    if has_registers and activity.plain_writes.record(folder.history, keys):
+        history = read_history(folder.path)
+
+    certain = keys & activity.plain_writes.list_keys()
+    doubtful = set[str]()
+    if has_registers and activity.has_outside_backup:
+        certain.update(_find_restored_keys(history))
+    if keys and activity.program_since_ns is not None:
+        if live:
+            caught_up(folder.path)
+        logged_keys, is_log_read = _find_logged_keys(folder, history, activity.program_since_ns)
+        certain |= logged_keys
+        if has_registers and not is_log_read:
+            doubtful = {same_text(operation.key) for operation in _find_unexplained(history)} - certain
+
+    plan = folder.read(CONFIG)
+    if certain or doubtful or UNRECORDED_KEYS in plan:
+        folder.save(CONFIG, {**plan, UNRECORDED_KEYS: sorted(certain | doubtful)})
+    return Unrecorded(certain, doubtful)
+
+
+def _find_unexplained(history: History) -> Iterator[Operation]:
+    """Yield the operations that found a value which no recorded client has tried to write."""
+    written = {(same_text(write.key), same_text(written_value(write))) for write in history if write.f != "read"}
+    for operation in history:
+        found = operation.seen if operation.has_seen else None
+        if operation.ok and operation.f == "read":
+            found = operation.value
+        elif operation.ok and operation.f == "cas" and is_pair(operation.value):
+            found = operation.value[0]
+        if found is not None and (same_text(operation.key), same_text(found)) not in written:
+            yield operation
+
+
+def _find_restored_keys(history: History) -> Iterator[str]:
+    """Yield the keys that had a value before their first recorded write, which can come from a backup."""
+    written_ns: dict[str, int] = {}
+    for write in history:
+        if write.f != "read" and write.ok:
+            written_ns.setdefault(same_text(write.key), write.end_ns)
+    for operation in _find_unexplained(history):
+        key = same_text(operation.key)
+        if operation.call_ns <= written_ns.get(key, operation.call_ns):
+            yield key
+
+
+def _find_logged_keys(folder: RunFolder, history: History, since_ns: int) -> tuple[set[str], bool]:
+    """Return the keys that an entry of another client has changed since a time, and whether the log would show one."""
+    logged: defaultdict[str, set[str | None]] = defaultdict(set)
+    recent: defaultdict[str, set[str | None]] = defaultdict(set)
+    is_read = False
+    with contextlib.suppress(RaftmonError, sqlite3.Error), open_messages(folder.messages) as recording:
+        effects = operation_effects(recording)
+        spellings = RespelledKeys(history)
+        for name, recorded_key, value, size, sent_ns in recording.execute(_FIRST_SENT):
+            is_deletion = "delete" in name
+            if not is_deletion and effects[name] not in (WRITE, CONDITIONAL):
+                continue
+            text = None if is_deletion else workload_text(value, lambda unpacked: unpacked)
+            key = spellings.find(recorded_key, text) if recorded_key in spellings else same_text(recorded_key)
+            logged[key].add(text)
+            if sent_ns >= since_ns and (value is None or len(value) == size):  # a long value cannot be compared
+                recent[key].add(text)
+        is_read = bool(logged) and not unsaid_operations(recording)
+    # The codec of a TOML file knows only the writes of raftmon's own clients.
+    is_read = is_read and not is_described(str(folder.config.get("system")))
+
+    keys = set()
+    for operations in history.by_key().values():
+        key = same_text(operations[0].key)
+        writes = [operation for operation in operations if operation.f in ("write", "cas")]
+        attempted = {same_text(written_value(write)) for write in writes}
+        acknowledged = {same_text(written_value(write)) for write in writes if write.ok}
+        # If an acknowledged value is missing, the other one may be what the server has made of it.
+        is_register = all(operation.f in Wire.functions for operation in operations)
+        if is_register and recent[key] - attempted and acknowledged <= logged[key]:
+            keys.add(key)
+    return keys, is_read
