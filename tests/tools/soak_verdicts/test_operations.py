@@ -29,8 +29,8 @@ def test_every_system_with_a_codec_has_programs_large_values_and_overlapping_kil
 
 
 @pytest.mark.parametrize("first", [1, 77, 12000])
-def test_a_hundred_seeds_have_each_case_on_each_release_and_each_system_five_times(first):
-    plans = [draw_operation_plan(seed) for seed in range(first, first + 100)]
+def test_two_laps_of_seeds_have_each_case_on_each_release_and_each_system_five_times(first):
+    plans = [draw_operation_plan(seed) for seed in range(first, first + 2 * len(TURNS))]
     for name, case in TURNS:
         own = [plan for plan in plans if (plan.system, plan.operations[0]) == (name, case.operations[0])]
         assert {plan.server for plan in own} == set(case.servers or SERVERS[name])
@@ -41,7 +41,8 @@ def test_a_seed_draws_one_plan_whose_options_the_adapter_takes():
     for seed in range(len(TURNS)):
         plan = draw_operation_plan(seed)
         assert plan == draw_operation_plan(seed)
-        assert system(plan.system, plan.options).name == plan.system
+        options = {name: value for name, value in plan.options.items() if name != "spares"}
+        assert system(plan.system, options).name == plan.system
 
 
 def test_a_run_is_valid_only_with_the_proof_of_each_operation():

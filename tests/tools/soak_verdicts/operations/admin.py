@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from raftmon.setup.topology import Host
 from raftmon.setup.util.waiting import attempt
-from raftmon.testing import NotSetUp, TestCluster, until
+from raftmon.testing import NotSetUp, TestClients, TestCluster, until
 
 PATIENCE_S = 60.0
 REQUEST_S = 5.0
@@ -42,8 +42,9 @@ def wait_for(ask: Callable[[], _Result], what: str) -> _Result:
 class Admin:
     """The person who operates a cluster. ``upgrade_to`` is the next release of its server, if the plan has one."""
 
-    def __init__(self, cluster: TestCluster, random: Random, upgrade_to: str = "") -> None:
+    def __init__(self, cluster: TestCluster, clients: TestClients, random: Random, upgrade_to: str = "") -> None:
         self.cluster = cluster
+        self.clients = clients
         self.random = random
         self.upgrade_to = upgrade_to
         self.system = cluster.inner.system

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.tools.soak_verdicts.operations import common, own_tools, programs
+from tests.tools.soak_verdicts.operations import common, etcd_behaviours, own_tools, programs
 from tests.tools.soak_verdicts.operations.admin import Admin
 
 Operation = Callable[[Admin], str]
@@ -15,13 +15,17 @@ Operation = Callable[[Admin], str]
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """Operations on one cluster. ``servers`` and ``upgrade_to`` are needed if not every release will do."""
+    """Operations on one cluster. ``servers`` and ``upgrade_to`` are needed if not every release will do.
+
+    ``working`` has the arguments of ``clients.working``, if a few clients of the workload ``register`` will not do.
+    """
 
     operations: tuple[Operation, ...]
     source: str
     options: Mapping[str, Any] = field(default_factory=dict)
     servers: tuple[str, ...] = ()
     upgrade_to: str = ""
+    working: Mapping[str, Any] = field(default_factory=dict)
 
 
 SERVERS = {
@@ -76,6 +80,20 @@ CASES = {
         Case((own_tools.mix_settings,), _ETCD + "op-guide/configuration/", servers=("etcd@3.5.30",)),
         Case((common.write_large_values,), _ETCD + "dev-guide/limit/"),
         Case((common.overlap_kills,), _ETCD + "op-guide/failures/"),
+        Case((etcd_behaviours.recover_from_full_quota,), _ETCD + "op-guide/maintenance/", etcd_behaviours.SMALL_QUOTA),
+        Case((etcd_behaviours.release_expired_lock,), _ETCD + "learning/why/", working={"name": "lock"}),
+        Case(
+            (etcd_behaviours.compact_beside_watches,),
+            _ETCD + "learning/api/",
+            servers=("etcd@3.5.30",),  # 3.4.23 sends bookmarks too early
+            working={"name": "kubernetes", "clients": 2, "rate": 100, "session_s": 0.1},
+        ),
+        Case((etcd_behaviours.write_beside_transactions,), _ETCD + "learning/api/", working={"name": "txn"}),
+        Case(
+            (etcd_behaviours.lose_quorum_to_unstarted_member,),
+            _ETCD + "op-guide/runtime-configuration/",
+            etcd_behaviours.ONE_SPARE,
+        ),
     ),
     "hashicorp-raft": (
         _declare_program("hashicorp/adapter.py"),

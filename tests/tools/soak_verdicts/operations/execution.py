@@ -45,10 +45,10 @@ def test_operations(cluster, clients):
 
 def operate(plan: OperationPlan, cluster: TestCluster, clients: TestClients) -> None:
     """Carry out the operations while clients work, and note the proof of each in the run's folder."""
-    admin = Admin(cluster, Random(f"{plan.seed}/admin"), plan.upgrade_to)
+    admin = Admin(cluster, clients, Random(f"{plan.seed}/admin"), plan.upgrade_to)
     with contextlib.ExitStack() as stack:
         if plan.has_workload:
-            stack.enter_context(clients.working(clients=3, rate=10))
+            stack.enter_context(clients.working(**{"clients": 3, "rate": 10, **plan.working}))
         proofs = stack.enter_context(Path(cluster.folder, PROOFS).open("w"))
         for operation in plan.operations:
             print(f"{operation.__name__}: {operation(admin)}", file=proofs, flush=True)

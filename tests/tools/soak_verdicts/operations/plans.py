@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
-from tests.tools.soak_verdicts.operations import common, own_tools, programs
+from tests.tools.soak_verdicts.operations import common, etcd_behaviours, own_tools, programs
 from tests.tools.soak_verdicts.operations.catalogue import CASES, SERVERS, Case, Operation
 
 
@@ -22,13 +22,19 @@ def _list_turns() -> list[tuple[str, Case]]:
 
 TURNS = _list_turns()
 _WITHOUT_WORKLOAD = frozenset(
-    {programs.play_generated_program, own_tools.restore_etcd, own_tools.restore_consul, own_tools.restore_ovsdb}
+    {
+        programs.play_generated_program,
+        own_tools.restore_etcd,
+        own_tools.restore_consul,
+        own_tools.restore_ovsdb,
+        etcd_behaviours.lose_quorum_to_unstarted_member,
+    }
 )
 
 
 @dataclass(frozen=True, slots=True)
 class OperationPlan:
-    """A cluster of three nodes, and what is done to it. ``options`` are those of the adapter."""
+    """A cluster of three nodes, and what is done to it. ``options`` are those of the mark ``cluster``."""
 
     seed: int
     system: str
@@ -36,6 +42,7 @@ class OperationPlan:
     upgrade_to: str
     options: dict[str, Any]
     operations: tuple[Operation, ...]
+    working: dict[str, Any] = field(default_factory=dict)
 
     @property
     def size(self) -> tuple[int, ...]:
@@ -43,7 +50,7 @@ class OperationPlan:
 
     @property
     def has_workload(self) -> bool:
-        """Whether clients work meanwhile. A generated program has its own, and a restore would undo their writes."""
+        """Whether clients work meanwhile. Some operations have their own, and a restore would undo their writes."""
         return _WITHOUT_WORKLOAD.isdisjoint(self.operations)
 
     def describe(self) -> str:
@@ -65,6 +72,7 @@ def draw_operation_plan(seed: int) -> OperationPlan:
 
     operations = case.operations
     can_fail_over = common.scale_down not in operations and common.overlap_kills not in operations
-    if can_fail_over and system != "kafka" and random.random() < 0.5:
+    # The writes that prove a failover are those of registers, which the checkers of other workloads do not know.
+    if can_fail_over and system != "kafka" and not case.working and random.random() < 0.5:
         operations += (common.replace_leader,)
-    return OperationPlan(seed, system, server, case.upgrade_to, options, operations)
+    return OperationPlan(seed, system, server, case.upgrade_to, options, operations, dict(case.working))
