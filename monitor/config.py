@@ -14,6 +14,7 @@ import orjson
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import free_memory
 from raftmon.setup.topology import CLIENT_NET, Link, Topology
+from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 
 MODES = ("presented", "transparent", "attach")
 
@@ -54,6 +55,7 @@ class MonitorConfig:
     - ``setup_rules``: the names of those ``rules`` that are raftmon's own
     - ``rule_options``: the options of the rules files, each as ``NAME=VALUE``
     - ``strict``: end the run at the first exception in user code
+    - ``peers``: what the other nodes see of a rule's kill that does not choose
     - ``malformed``: ``accept`` or ``drop`` malformed packets
     - ``copy_range``: the maximum number of bytes of a packet that the kernel copies to the monitor
     - ``queue_max_len``: the maximum length of the kernel queue with held packets. ``hold_max``: that of held ones
@@ -93,6 +95,7 @@ class MonitorConfig:
     mtu: int = 1500
     tls: bool = False
     setup_rules: tuple[str, ...] = ()
+    peers: Peers = DEFAULT_PEERS
 
     def __post_init__(self) -> None:
         names = [host.name for host in self.hosts]

@@ -31,6 +31,7 @@ from raftmon.driver.workloads.registry import workload_names
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import servers_of
 from raftmon.setup.plugins.registry import whole_path
+from raftmon.setup.util.mechanisms import DEFAULT_PEERS
 
 _CLIENT_OVERTIME_S = 60.0
 _CLIENT_TIMEOUT_S = 3600.0
@@ -101,6 +102,11 @@ def add_run_options(options: CommandParser) -> None:
     )
     options.add(
         "--mtbf T", "mean time between random faults; length of an intermittent fault's cuts and pauses", default="5"
+    )
+    options.add(
+        "--peers KIND",
+        "what the other nodes see of kills that do not choose: resets (kill -9) or silence (a host fails)",
+        default=DEFAULT_PEERS,
     )
     options.add("--rule RULE", "a rule from the start: 'n1->n2 drop 10%%'; repeatable", many=True)
     options.add("--rules FILE.py", "your own rules in Python; repeatable", many=True)
@@ -186,6 +192,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         start_timeout_s=arguments.start_timeout,
         leader=arguments.leader,
         allow_crash=arguments.allow_crash,
+        peers=arguments.peers,
         **read_program_options(arguments),
     )
 

@@ -8,11 +8,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from raftmon.driver.run.clients.plan import ARRIVALS, ClientPlan, connect_timeout_s
+from raftmon.driver.storage.older_runs import read_peers
 from raftmon.driver.storage.private_data import leave_out_arguments
 from raftmon.driver.storage.run_folder import check_name
 from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import START_S, check_start_timeout
+from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers, check_peers
 from raftmon.setup.util.secret_variables import list_secrets
 
 DEFAULT_FAULTS = "partial-partition@33%..50%,kill-leader@80%..90%"
@@ -67,6 +69,7 @@ class RunConfig:
     instances: int | None = None
     client_timeout_s: float | None = None
     client_user: str | None = None
+    peers: Peers = DEFAULT_PEERS
 
     def __post_init__(self) -> None:
         for option, count, most in (
@@ -95,6 +98,7 @@ class RunConfig:
 
         parse_rule_options(self.rule_options, self.scripts)
         check_start_timeout(self.start_timeout_s)
+        check_peers("--peers", self.peers)
         if self.rate is not None and not 0 < self.rate <= MOST_RATE:
             raise InputError(f"--rate is {self.rate:g} a second: give more than 0 and at most {MOST_RATE:,}")
         if self.arrival not in ARRIVALS:
@@ -171,4 +175,4 @@ class RunConfig:
         arguments: dict[str, Any] = {
             name: tuple(item) if isinstance(item, list) else item for name, item in value.items() if name in names
         }
-        return cls(**arguments)
+        return cls(**{**arguments, "peers": read_peers(value)})

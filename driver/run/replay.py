@@ -12,7 +12,7 @@ import types
 from collections.abc import Mapping
 from dataclasses import fields, replace
 from pathlib import Path
-from typing import Any, Union, get_args, get_origin, get_type_hints
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 from raftmon.adapters import environment
 from raftmon.adapters.hooks import hooks
@@ -20,6 +20,7 @@ from raftmon.adapters.options import format_system_option
 from raftmon.adapters.registry import SYSTEMS, hide_options
 from raftmon.driver.quantities import plain_number
 from raftmon.driver.run.config import RunConfig
+from raftmon.driver.storage.older_runs import upgrade_peers
 from raftmon.driver.storage.private_data import ARGUMENTS_LEFT_OUT, read_private_commands
 from raftmon.driver.storage.repetition import Repetition, read_repetition
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
@@ -73,7 +74,7 @@ def replayed(folder: RunFolder, *, trusted: bool, has_own_programs: bool = False
             given = str(values[field.name])[:60]
             raise InputError(f"{where}: {field.name} is {given!r}, which no run of raftmon writes")
 
-    config = RunConfig.from_json(values)
+    config = RunConfig.from_json(upgrade_peers(values, saved.get("raftmon_version"), folder.read_log))
     if ARGUMENTS_LEFT_OUT in values and commands is None and not has_own_programs:
         raise InputError(_ask_for_programs(folder, config))
     code = [each for each in code_of(config) if not (has_own_programs and each in config.programs)]
@@ -160,6 +161,8 @@ def _has_type(value: Any, hint: Any) -> bool:
     """Whether a JSON value has the type of a RunConfig's field."""
     if get_origin(hint) in (Union, types.UnionType):
         return any(_has_type(value, item) for item in get_args(hint))
+    if get_origin(hint) is Literal:
+        return value in get_args(hint)
     if get_origin(hint) is tuple:
         return isinstance(value, list) and all(isinstance(item, str) for item in value)
     if get_origin(hint) is dict:

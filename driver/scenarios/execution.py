@@ -104,6 +104,7 @@ class ScenarioExecution:
             codecs=scenario.codecs,
             start_timeout_s=self.request.start_timeout_s,
             leader=scenario.leader,
+            peers=self.request.peers,
         )
         return ClusterPlan.star(options, scenario.nodes, scenario.client_hosts, scenario.spares)
 
@@ -114,6 +115,7 @@ class ScenarioExecution:
             "system": self.scenario.system,
             "nodes": self.scenario.nodes,
             "seed": self.request.seed,
+            "peers": self.request.peers,
         }
 
     def create_folder(self) -> RunFolder:

@@ -17,10 +17,12 @@ from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.anomalies.known_bugs import known_bugs_of
 from raftmon.driver.scenarios.scenario import Scenario, as_name
 from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.storage.older_runs import find_scenario_peers
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.loader import load_module
 from raftmon.setup.plugins.names import by_name
 from raftmon.setup.plugins.registry import is_file, unknown, whole_path
+from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers, check_peers
 
 AFFECTED = "affected"
 CONTROL = "control"
@@ -54,6 +56,11 @@ class LoadedScenario:
         scenario = self.scenario
         return scenario.affected[0] if scenario.affected else _plain_name(scenario.system)
 
+    @property
+    def peers(self) -> Peers:
+        """Return what the other nodes see of the kills that do not choose."""
+        return self.scenario.peers or DEFAULT_PEERS
+
     def server(self, version: str) -> str | None:
         """Return the server of a ``version``, as ``raftmon servers`` takes it. None for a user's own system."""
         is_users_system = is_file(self.scenario.system) and version == _plain_name(self.scenario.system)
@@ -85,7 +92,8 @@ def _read_module(module: ModuleType, where: str, name: str, system: str = "") ->
     if not (scenario.system or system):
         raise InputError(f"{where} names no system: write Scenario(system=...)")
 
-    scenario = _add_catalog_entry(scenario, as_name(name), system)
+    peers = check_peers(where, scenario.peers or find_scenario_peers(module.__doc__ or ""))
+    scenario = _add_catalog_entry(replace(scenario, peers=peers), as_name(name), system)
     return LoadedScenario(_fill_in_defaults(scenario, name, system), play, where, data)
 
 

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, NotRequired, Self, TypedDict
 
+from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
+
 
 @dataclass(frozen=True, slots=True)
 class ExperimentSettings:
@@ -31,6 +33,7 @@ class AttemptRequest:
     call: str  # identifies the call of the command, so that it can be resumed
     began_s: float  # UNIX time
     experiment: ExperimentSettings | None = None
+    peers: Peers = DEFAULT_PEERS
 
     @classmethod
     def from_json(cls, message: Mapping[str, Any]) -> Self:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from raftmon.driver.quantities import counted
@@ -21,6 +21,7 @@ from raftmon.driver.scenarios.runner import (
     not_set_up,
     play_all,
     play_once,
+    read_call_peers,
     read_call_results,
     to_reproduce,
 )
@@ -57,11 +58,14 @@ def reproduce_scenarios(
     interrupted_call = call_to_resume(config.store, results) if config.resume else None
     call = interrupted_call or new_call(results)
     finished = read_call_results(call, config.store) if config.resume else {}
+    earlier_peers = read_call_peers(call, config.store) if config.resume else {}
     missing = []
     for attempt in wanted:
         earlier_outcome = finished.get((*attempt.scenario_and_side, attempt.seed))
         if earlier_outcome is None:
-            missing.append(attempt)
+            loaded = attempt.loaded
+            scenario = replace(loaded.scenario, peers=earlier_peers.get(loaded.scenario.name, loaded.peers))
+            missing.append(replace(attempt, loaded=replace(loaded, scenario=scenario)))
         else:
             progress.count(attempt, earlier_outcome)
     progress.begin(missing)

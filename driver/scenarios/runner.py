@@ -16,6 +16,7 @@ from raftmon.adapters.registry import with_servers
 from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, LoadedScenario, by_any_name
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentSettings
 from raftmon.driver.scenarios.scenario import Scenario
+from raftmon.driver.storage.older_runs import read_peers
 from raftmon.driver.storage.run_folder import CONFIG, list_runs
 from raftmon.driver.trials.repeats import Policy, Repeats
 from raftmon.driver.trials.scheduling import side_by_side
@@ -23,6 +24,7 @@ from raftmon.driver.trials.worker_process import TookTooLong, kept
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID
 from raftmon.setup.process.limits import START_S
+from raftmon.setup.util.mechanisms import Peers
 
 
 @dataclass(slots=True)
@@ -209,6 +211,12 @@ def read_call_results(call: str, store: Path) -> dict[tuple[str, str, int], Atte
     return results
 
 
+def read_call_peers(call: str, store: Path) -> dict[str, Peers]:
+    """Return the kind of kill with which one call of the command has played each scenario, by its name."""
+    configs = (config for config, _ in _read_attempts(store) if config.get("call") == call)
+    return {config["scenario"]: read_peers(config["config"]) for config in configs}
+
+
 def read_recorded_results(
     store: Path, scenarios: Sequence[LoadedScenario]
 ) -> list[tuple[LoadedScenario, ScenarioResult]]:
@@ -378,6 +386,7 @@ def play_once(attempt: Attempt, store: Path, call: str) -> AttemptResult:
         call=call,
         began_s=time.time(),
         experiment=attempt.experiment,
+        peers=attempt.loaded.peers,
     )
 
     with kept("raftmon.driver.scenarios.worker") as process:

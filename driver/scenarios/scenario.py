@@ -14,6 +14,7 @@ from typing import Any
 
 from raftmon.driver.scenarios.status import BugStatus
 from raftmon.setup.process.limits import START_S
+from raftmon.setup.util.mechanisms import Peers
 
 
 def scenario_source(
@@ -81,6 +82,7 @@ class Scenario:
     - ``rules``, ``rule_options``: rules files, and NAME=VALUE options for them
     - ``disks``, ``client_traffic``, ``spares``: what the scenario's faults need (see ``FaultKind``)
     - ``leader``: the node that leads at the start. Until it is elected, the other nodes' vote requests are dropped
+    - ``peers``: what the other nodes see of the kills that do not choose: ``resets`` (the default) or ``silence``
     - ``start_timeout_s``: how long the nodes may take to start
     - ``alone``: prevents parallel attempts (``--jobs``). Set it if the result depends on the machine's load
 
@@ -141,6 +143,7 @@ class Scenario:
     found_with_raftmon: bool = False
     newest_tried: str = ""
     rule_options: tuple[str, ...] = ()
+    peers: Peers | None = None
 
     @property
     def beyond_tcp(self) -> bool:

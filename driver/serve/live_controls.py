@@ -29,7 +29,7 @@ CONTROLS: dict[str, type | None] = {
     "remove": str,
     "release": str,
     "kill": str,
-    "crash": str,
+    "fail_host": str,
     "start": str,
     "deliver": int,
     "cut": dict,
@@ -42,7 +42,7 @@ CONTROLS: dict[str, type | None] = {
 }
 """The operations, with the type of the argument (None: no argument). An object has ``links``, and a delay's ``ms``."""
 _TYPE_NAMES: dict[type, str] = {str: "a text", int: "a number", dict: "an object"}
-_NEED_WORKLOAD = ("kill", "crash", "finish")
+_NEED_WORKLOAD = ("kill", "fail_host", "finish")
 _LONGEST_STEM = 58  # a rule's name has at most 64 characters
 _CHANGE_LOCK = threading.Lock()  # a click reads the rules, and then changes them
 
@@ -92,14 +92,14 @@ class _Clicks:
         self._at_s = at_s
 
     def kill(self, node: str) -> str:
-        """Kill a node, whose peers see silence."""
-        self._client.kill(node, self._choose_name(f"kill-{node}"))
+        """Kill a node, whose peers see closed connections."""
+        self._client.kill(node, self._choose_name(f"kill-{node}"), "resets")
         return f"killed {node}"
 
-    def crash(self, node: str) -> str:
-        """Kill a node, whose peers see resets."""
-        self._client.kill(node, self._choose_name(f"crash-{node}"), "resets")
-        return f"killed {node}; its peers see resets"
+    def fail_host(self, node: str) -> str:
+        """Kill a node, whose peers see silence."""
+        self._client.kill(node, self._choose_name(f"fail-host-{node}"), "silence")
+        return f"killed {node}; its peers see silence"
 
     def cut(self, argument: dict[str, Any]) -> str:
         """Drop all packets of links."""

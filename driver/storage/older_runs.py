@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from itertools import cycle
 from typing import Any
 
@@ -20,9 +20,13 @@ from raftmon.driver.storage.stored_results import (
     parse_results,
 )
 from raftmon.monitor.stored_counters import RuleOwner
-from raftmon.setup.util.events import ClockShifted, FaultStarted
+from raftmon.setup.util.events import ClockShifted, FaultStarted, NodeKilled, RuleSignalled
+from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers, check_peers
 from raftmon.setup.util.run_log import RunLog
 from raftmon.setup.util.secret_variables import name_program
+
+FORMER_COMPARED_FAULTS = {"leader-recovery": "leader-recovery(peers=resets)"}
+"""The faults of ``raftmon compare`` that its earlier ledgers and runs spell differently."""
 
 _ROUNDING_S = 0.001
 _SENTENCE = re.compile(
@@ -57,6 +61,26 @@ _CLOCK_FAULT = re.compile(
 _UNITS_NS = {"ms": 1e6, "": 1e9, "m": 60e9, "h": 3600e9}
 _MOST_STROBES = 100_000
 _REVISION = re.compile(r"\brevision (\d+)")
+_SAVED_SCENARIO = re.compile(r"Shrunk from |Found by raftmon |Written by raftmon step")
+_RELEASE_WITH_LOUD_RULES = re.compile(r"0\.|1\.[012]\.")
+
+
+def read_peers(stored: Mapping[str, Any]) -> Peers:
+    """Return ``peers`` of a run's configuration or a sweep's matrix. Before it was recorded, kills were silent."""
+    return check_peers("the stored configuration", stored.get("peers", "silence"))
+
+
+def upgrade_peers(config: dict[str, Any], release: object, read_log: Callable[[], RunLog]) -> dict[str, Any]:
+    """Return a run's configuration with ``peers`` if only rules killed in it, in a release whose rules sent resets."""
+    if "peers" in config or not _RELEASE_WITH_LOUD_RULES.match(str(release or "0.")):
+        return config
+    causes = [type(downtime.cause) for downtime in read_log().downtimes]
+    return {**config, "peers": "resets"} if RuleSignalled in causes and NodeKilled not in causes else config
+
+
+def find_scenario_peers(docstring: str) -> Peers:
+    """Return ``peers`` for a scenario that lacks it. A file that raftmon saved without it had silent kills."""
+    return "silence" if _SAVED_SCENARIO.match(docstring) else DEFAULT_PEERS
 
 
 def upgrade_results(content: Mapping[str, Any]) -> StoredResults:

@@ -352,13 +352,14 @@ class TestCluster:
         """Return a description of each effect of rules on nodes (``kill``, ``pause``) since the last call."""
         return self.inner.acts()
 
-    def kill(self, *nodes: Names, signal: int | str = SIGKILL, peers: Peers = "silence") -> ActiveFault:
+    def kill(self, *nodes: Names, signal: int | str = SIGKILL, peers: Peers | None = None) -> ActiveFault:
         """Kill nodes, or the programs on client hosts, with SIGKILL. The test's own clients of a node are closed.
 
-        The other nodes see ``silence``, as if the host had failed, or ``resets``, as if only the process had crashed.
+        The other nodes see closed connections (``resets``). With ``peers="silence"``, the host seems to have failed.
         With SIGTERM as the ``signal``, this is ``stop``.
         """
-        check_peers("cluster.kill", peers)
+        if peers is not None:
+            check_peers("cluster.kill", peers)
         if signal in (SIGTERM, "SIGTERM", "TERM"):
             return self.stop(*nodes)
         if signal not in (SIGKILL, "SIGKILL", "KILL"):
@@ -424,11 +425,11 @@ class TestCluster:
     def _warn(self, sentence: str) -> None:
         self.activity.warnings.add(Notice(sentence, find_caller()))
 
-    def _kill_host(self, host: str, peers: Peers) -> None:
+    def _kill_host(self, host: str, peers: Peers | None) -> None:
         if host in self.client_hosts:
             self._kill_applications(host)
         else:
-            self._injector.inject("kill", host, host=peers == "silence")
+            self._injector.inject("kill", host, host=None if peers is None else peers == "silence")
 
     def _stop_host(self, host: str, grace_s: float) -> None:
         if host in self.client_hosts:
@@ -475,9 +476,10 @@ class TestCluster:
             self.activity.forced_ns = self.activity.forced_ns or time.monotonic_ns()
         self.inner.start_once_with(node, flags)
 
-    def restart(self, *nodes: Names, graceful: bool = False, peers: Peers = "silence") -> None:
+    def restart(self, *nodes: Names, graceful: bool = False, peers: Peers | None = None) -> None:
         """Kill all these nodes as ``kill`` does, or ``stop`` them if ``graceful``. Then start them."""
-        check_peers("cluster.restart", peers)
+        if peers is not None:
+            check_peers("cluster.restart", peers)
         hosts = self._resolve_victims("cluster.restart", nodes, {})
         end = self.stop if graceful else functools.partial(self.kill, peers=peers)
         end(host for host in hosts if host in self.client_hosts or self._is_running(host))

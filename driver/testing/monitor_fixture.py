@@ -85,7 +85,7 @@ class TestMonitor(MonitorClient):
             with contextlib.suppress(InputError):  # the block has healed, replaced or removed the rule
                 self.remove(name)
 
-    def kill(self, node: str, name: str = "", peers: Peers = "silence") -> None:
+    def kill(self, node: str, name: str = "", peers: Peers | None = None) -> None:
         """Raise InputError, because a test kills its nodes with ``cluster.kill``."""
         raise InputError(f"monitor.kill works only in raftmon run: call cluster.kill({node!r})")
 

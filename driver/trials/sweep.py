@@ -28,12 +28,14 @@ from rich.table import Table
 
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.storage.damage import DamageGuard
+from raftmon.driver.storage.older_runs import read_peers
 from raftmon.driver.storage.run_folder import RunFolder, check_name, json_object
 from raftmon.driver.trials.campaign import Workers
 from raftmon.driver.trials.matrix import Cell, Matrix
 from raftmon.driver.trials.single_run import COLUMNS, LEGEND, RunRow, choose_median, find_median_outage, row_of
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
 from raftmon.setup.util.format_versions import check_format, keep_copy
+from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
 from raftmon.setup.util.shell_commands import find_option_values
 
@@ -153,17 +155,19 @@ KEEP = ("all", "failed", "thin")
 
 
 class Sweep(Ledger):
-    """A sweep on disk: its matrix, and the rows of the runs that have ended."""
+    """A sweep on disk: its matrix, and the rows of the runs that have ended. ``peers`` was the default at its start."""
 
-    def __init__(self, folder: Path, matrix: Matrix) -> None:
+    def __init__(self, folder: Path, matrix: Matrix, peers: Peers = DEFAULT_PEERS) -> None:
         super().__init__(folder / "ledger.sqlite")
         self.folder = folder
         self.matrix = matrix
+        self._kill_options = () if peers == DEFAULT_PEERS else ("--peers", peers)
 
     def missing(self) -> list[Cell]:
         """Return the cells that have not ended yet."""
         done = self.done()
-        return [cell for cell in self.matrix.cells() if cell.key not in done]
+        cells = (cell for cell in self.matrix.cells() if cell.key not in done)
+        return [replace(cell, options=(*self._kill_options, *cell.options)) for cell in cells]
 
     def run(
         self, workers: Workers, store: Path, timeout_s: float, keep: str, say: Callable[[Cell, RunRow, str], None]
@@ -205,18 +209,18 @@ def open_sweep(store: Path, name: str | None, matrix: Matrix | None, *, resume: 
 
     folder = store / name
     path = folder / (PRIVATE_MATRIX if os.path.exists(folder / PRIVATE_MATRIX) else MATRIX)
-    recorded = _read_matrix(path)
-    if recorded is None:
+    if not os.path.exists(path):
         if resume:
             raise InputError(f"there is no sweep {name} in {store} to resume: leave --resume out to start it")
         assert matrix is not None
         return _create_sweep(store, name, matrix)
 
+    recorded, peers = _read_matrix(path)
     if matrix is not None and _identify(matrix.to_json()) != _identify(recorded.to_json()):
         raise InputError(f"the sweep {name} was begun with other lists (see {path}): give --name another name")
     if not resume:
         raise InputError(f"the sweep {name} is there already: --resume continues it, --name starts another")
-    return Sweep(folder, recorded)
+    return Sweep(folder, recorded, peers)
 
 
 def locate_sweep(store: Path, prefix: str, matrix: Matrix) -> Path:
@@ -235,15 +239,15 @@ def _identify(values: Mapping[str, Any]) -> str:
     options = list(values["options"])
     for index, before, command in find_option_values(options, "client"):
         options[index] = before + shlex.join(map(reveal_in_argument, shlex.split(command)))
-    return json.dumps({**values, "options": options}, sort_keys=True)
+    return json.dumps({**values, "options": options, "peers": None}, sort_keys=True)
 
 
-def _read_matrix(path: Path) -> Matrix | None:
-    """Return the matrix of a sweep, or None if the file is missing. Raises InputError if it is damaged."""
+def _read_matrix(path: Path) -> tuple[Matrix, Peers]:
+    """Return the matrix of a sweep, and its kind of kill. Raises InputError if the file is damaged."""
     try:
-        if not path.exists():
-            return None
-        return Matrix.from_json(orjson.loads(path.read_bytes()), str(path))
+        values = orjson.loads(path.read_bytes())
+        lists = {name: value for name, value in values.items() if name != "peers"}
+        return Matrix.from_json(lists, str(path)), read_peers(values)
     except (OSError, orjson.JSONDecodeError) as error:
         raise InputError(f"{path} cannot be read ({error}): remove that sweep, or give --name another name") from error
 
@@ -259,7 +263,7 @@ def _create_sweep(store: Path, name: str, matrix: Matrix) -> Sweep:
     try:
         folder.mkdir(parents=True)
         path.touch(mode=0o600 if is_private else 0o666)
-        path.write_bytes(orjson.dumps(matrix.to_json(), option=orjson.OPT_INDENT_2))
+        path.write_bytes(orjson.dumps({**matrix.to_json(), "peers": DEFAULT_PEERS}, option=orjson.OPT_INDENT_2))
     except OSError as error:
         raise InputError(f"the store {store} cannot be written ({error.strerror}): give --store another") from error
     return Sweep(folder, matrix)

@@ -22,7 +22,7 @@ from raftmon.monitor.rules.actions.kinds import Freeze, Kill, Pause
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util import syscalls
-from raftmon.setup.util.mechanisms import Peers
+from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _SIGNAL_PROCESS_GROUP = 4  # PIDFD_SIGNAL_PROCESS_GROUP, Linux 6.9
@@ -30,6 +30,7 @@ _MAX_ACTS = 1000  # in one response
 MAX_UNTAKEN_ACTS = 100_000
 _LATEST_IN_SUMMARY = 50
 _MAX_SERIES = 200
+_LONGEST_DEATH_S = 5.0  # SIGKILL does not end a thread that waits for a stalled disk
 _START_TIME_FIELD = 19  # of /proc/PID/stat, counted from the field after the command's name
 
 
@@ -83,13 +84,23 @@ def start_ticks(pid: int) -> int:
 class NodeSignals:
     """Sends signals to nodes, if their pids will be reported (``possible``). A thread of its own calls ``on_act``.
 
-    ``silence`` is called with a node just before its kill, if its peers shall not see its connections close.
+    ``peers`` applies to the kills that do not choose. ``silence`` lets a node's host send nothing to the other nodes.
+    ``end_silence`` undoes that, and resets their connections.
     """
 
     def __init__(
-        self, *, possible: bool, on_act: Callable[[NodeAct], None], silence: Callable[[str], None] = lambda _node: None
+        self,
+        *,
+        possible: bool,
+        on_act: Callable[[NodeAct], None],
+        peers: Peers = DEFAULT_PEERS,
+        silence: Callable[[str], None] = lambda _node: None,
+        end_silence: Callable[[str], object] = lambda _node: None,
     ) -> None:
+        self._default_peers = peers
         self._silence = silence
+        self._end_silence = end_silence
+        self._deaths = ThreadPoolExecutor(thread_name_prefix="node-deaths")
         self._possible = possible
         self._on_act = on_act
         self._pidfds: dict[str, int] = {}
@@ -182,12 +193,10 @@ class NodeSignals:
             return self._freeze(rule, packet_ns or 0)
 
         kills = isinstance(action, Kill)
-        peers = action.peers if isinstance(action, Kill) else None
+        peers = (action.peers or self._default_peers) if isinstance(action, Kill) else None
         with self._lock:
-            if peers == "silence" and not self.ended(node) and self._send(node, signal.SIGSTOP):
-                with contextlib.suppress(OSError, RaftmonError):  # it must not stay stopped
-                    self._silence(node)
-            if not self._send(node, signal.SIGKILL if kills else signal.SIGSTOP):
+            was_sent = self._send_kill(node, action) if isinstance(action, Kill) else self._send(node, signal.SIGSTOP)
+            if not was_sent:
                 return False
             done_ns = time.monotonic_ns()
             caused_ns = done_ns if packet_ns is None else packet_ns
@@ -199,7 +208,27 @@ class NodeSignals:
             timer.start()
         return True
 
-    def kill(self, node: str, rule: str, peers: Peers = "silence") -> None:
+    def _send_kill(self, node: str, kill: Kill) -> bool:
+        """Send SIGKILL, and drop the node's packets as ``Kill`` says. Return False if its process is gone."""
+        is_dead = self.ended(node) or (node in self._standing and self._standing[node].what == "killed")
+        if kill.peers == "resets" or is_dead or not self._send(node, signal.SIGSTOP):
+            return self._send(node, signal.SIGKILL)
+
+        with contextlib.suppress(OSError, RaftmonError):  # it must not stay stopped
+            self._silence(node)
+        was_sent = self._send(node, signal.SIGKILL)
+        if (kill.peers or self._default_peers) == "resets":
+            self._deaths.submit(self._reset_after_death, node, self._pids[node], os.dup(self._pidfds[node]))
+        return was_sent
+
+    def _reset_after_death(self, node: str, pid: int, pidfd: int) -> None:
+        """End the silence of a killed node's host when its process has ended, and close ``pidfd``."""
+        select.select([pidfd], [], [], _LONGEST_DEATH_S)
+        os.close(pidfd)
+        if self._pids[node] == pid:  # a restart has ended the silence already
+            self._end_silence(node)
+
+    def kill(self, node: str, rule: str, peers: Peers | None = None) -> None:
         """Kill a node for a user's code, on any thread. Raises InputError if its process is not known."""
         if node not in self._pidfds:
             known = ", ".join(self._pidfds) or "none"
@@ -222,6 +251,7 @@ class NodeSignals:
     def close(self) -> None:
         """Report the remaining signals, and forget the nodes."""
         self._reports.shutdown()
+        self._deaths.shutdown()
         for pidfd in self._pidfds.values():
             os.close(pidfd)
         self._pidfds.clear()

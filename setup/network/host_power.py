@@ -14,7 +14,7 @@ import os
 import socket
 import struct
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -30,7 +30,7 @@ from raftmon.setup.network.netlink import (
     select_messages,
 )
 from raftmon.setup.process.named_namespaces import NETWORK
-from raftmon.setup.topology import CLIENT_NET, NODE_NET, PRESENTED_NET, Host
+from raftmon.setup.topology import CLIENT_NET, NODE_NET, PRESENTED_NET
 from raftmon.setup.util.notices import notify_once
 from raftmon.setup.util.waiting import until
 
@@ -107,12 +107,12 @@ def power_on(host: str) -> Silence:
     return silence
 
 
-def probe_connections(host: str | None, node: Host, *, only_own: bool = False) -> None:
+def probe_connections(host: str | None, node_addresses: Iterable[str], *, only_own: bool = False) -> None:
     """Let a host's connections to a node send a segment, so that they get their reset if the node has lost them.
 
     The ``host`` None is this thread's. If ``only_own``, the connections of other processes stay as they are.
     """
-    addresses = {node.address, node.presented, *map(_normalize, (node.address6, node.presented6))}
+    addresses = set(map(_normalize, node_addresses))
     own_files = set(_list_open_files()) if only_own else None
     with contextlib.nullcontext() if host is None else NETWORK.enter(host):
         for connection in _list_connections(_ESTABLISHED):

@@ -8,7 +8,8 @@ from typing import Literal, cast, get_args
 from raftmon.setup.errors import InputError
 
 Peers = Literal["silence", "resets"]
-"""What the other nodes see of a kill: silence as when a host fails, or resets as when only a process crashes."""
+"""What the other nodes see of a kill: resets as after ``kill -9``, or silence as when a host fails."""
+DEFAULT_PEERS: Peers = "resets"
 
 
 def check_peers(where: str, peers: object) -> Peers:

@@ -64,7 +64,7 @@ def _kill_leader(stage: Stage, number: int) -> str | None:
     stage.cluster.cut(leader, behind)
     stage.client(leader).write("x", -number)
     stage.wait(BEHIND_S)  # so that the one behind is the first whose timeout ends
-    stage.cluster.kill(leader)
+    stage.cluster.kill(leader, peers="silence")  # only timeouts may start the elections
 
     # Look for a vote request of the lagging node between the other's last contact with the leader and its campaign.
     contact_ns = int(stage.ask_wire(LAST_CONTACT_TIME, group, leader, other))

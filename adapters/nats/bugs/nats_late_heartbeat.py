@@ -47,7 +47,7 @@ def play(stage: Stage) -> str | None:
         raise CouldNotSetUp(f"{follower} did not answer the late heartbeat")
 
     # The leader then has the only copy. Without it, a read misses the write.
-    stage.cluster.kill(leader)
+    stage.cluster.kill(leader, peers="silence")  # what it has not delivered is lost
     stage.write(behind, "y", 1, 60.0)  # who acknowledges this has applied its log: else a read may only be early
     stage.read(behind, "x")
     return stage.anomaly()

@@ -180,6 +180,7 @@ class MonitorProcess:
             rule_options=options.rule_options,
             codecs=options.codecs,
             strict=options.strict,
+            peers=options.peers,
             record=options.record,
             decode=system if options.record else None,
             leave_to_kernel=True,

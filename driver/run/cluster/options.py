@@ -15,6 +15,7 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.raft_wire import NAME, names_raft_codec, parse_settings, with_codec, with_half_commits
 from raftmon.setup.plugins.registry import is_file
 from raftmon.setup.process.limits import START_S
+from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 from raftmon.setup.util.notices import notify_once
 
 
@@ -28,6 +29,7 @@ class ClusterOptions:
     - ``disks``: whether the nodes' data are on raftmon's own filesystem
     - ``servers``: node -> its own server (a specification or a path), for mixed clusters
     - ``leader``: the node that is the leader when the cluster is entered; None for any
+    - ``peers``: what the other nodes see of a kill that does not choose
     - ``logs_elections``: whether servers log their elections, unless the user's settings say otherwise
     - ``system``, ``system_options``: how to create the adapter in other processes; by default the adapter's own name
     """
@@ -49,6 +51,7 @@ class ClusterOptions:
     rule_options: tuple[str, ...] = ()
     setup_rules: tuple[str, ...] = ()
     logs_elections: bool = False
+    peers: Peers = DEFAULT_PEERS
 
     @property
     def has_user_rules(self) -> bool:

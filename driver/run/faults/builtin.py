@@ -71,8 +71,8 @@ def part(name: str, option: str, text: str) -> float:
     return share
 
 
-def _parse_is_silence(name: str, _option: str, text: str) -> bool:
-    return check_peers(f"--fault {name}", text) == "silence"
+def _parse_is_silence(name: str, _option: str, text: str) -> bool | None:
+    return check_peers(f"--fault {name}", text) == "silence" if text else None
 
 
 def _parse_disk_calls(name: str, text: str) -> tuple[str, ...]:
@@ -85,7 +85,9 @@ def _parse_disk_calls(name: str, text: str) -> tuple[str, ...]:
 
 HOW = {"how": FaultOption("drop", "drop (silence), reject (resets) or drop-at-sender (its own firewall)")}
 PEERS = {
-    "peers": FaultOption("silence", "silence (a host fails) or resets (a process crashes)", parse=_parse_is_silence)
+    "peers": FaultOption(
+        "", "resets (kill -9) or silence (a host fails); default: resets, or as --peers says", parse=_parse_is_silence
+    )
 }
 HOST = {"host": FaultOption("one", "the client host: one, all, holder or its name")}
 WHERE = FaultOption("all", "nodes whose links are affected", "nodes")
@@ -113,7 +115,7 @@ def on_node(fault: Callable[[str, str], Fault], selector: str) -> Callable[..., 
 
 
 def _kill_factory(fault: Callable[..., Fault], selector: str) -> Callable[..., Fault]:
-    return lambda name, peers=True: fault(name, selector, host=peers)
+    return lambda name, peers=None: fault(name, selector, host=peers)
 
 
 def node_kinds(names: tuple[str, ...]) -> dict[str, FaultKind]:

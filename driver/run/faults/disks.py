@@ -211,7 +211,7 @@ class DamagedFile(OnNodes):
     description of another damage. ``host`` is that of ``KillFault``.
     """
 
-    def __init__(self, name: str, node: str, harm: Harm, file: str | None = None, *, host: bool = True) -> None:
+    def __init__(self, name: str, node: str, harm: Harm, file: str | None = None, *, host: bool | None = None) -> None:
         super().__init__(name, node)
         self._kills_host = host
         self._harm = harm
@@ -327,7 +327,7 @@ class DamagedFile(OnNodes):
             self._damage.restore()
 
 
-def wal_damage(name: str, node: str, bytes: int | None = None, peers: bool = True) -> DamagedFile:
+def wal_damage(name: str, node: str, bytes: int | None = None, peers: bool | None = None) -> DamagedFile:
     """Return the fault that damages the last ``bytes`` bytes of a node's log."""
     damage, default = _DAMAGE[name]
     count = default if bytes is None else bytes
@@ -336,7 +336,7 @@ def wal_damage(name: str, node: str, bytes: int | None = None, peers: bool = Tru
     return DamagedFile(name, node, lambda path, end, random: damage(path, end, random, count), host=peers)
 
 
-def bit_flip(name: str, node: str, file: str, byte: int | None, peers: bool = True) -> DamagedFile:
+def bit_flip(name: str, node: str, file: str, byte: int | None, peers: bool | None = None) -> DamagedFile:
     """Return the fault that inverts one bit of ``byte`` (an offset), or of any written byte."""
     parts = PurePosixPath(file).parts
     if not parts or file.startswith("/") or ".." in parts:
@@ -371,7 +371,7 @@ class PowerCut(_OnDisks, KillFault):
         target.silence_hosts(nodes)
         for node in nodes:
             self._affected.append(node)
-            target.kill(node)
+            target.kill(node, host=True)
 
         losses = {node: describe_loss(target.disk(node).cut(self._surviving_share)) for node in nodes}
         clauses = [f"{node} lost {loss or NOTHING_LOST}" for node, loss in losses.items()]

@@ -34,7 +34,7 @@ class HoldingTarget:
         self._target = target
         self._holds = holds
 
-    def kill(self, node: str, **options: bool) -> None:
+    def kill(self, node: str, **options: bool | None) -> None:
         """Kill a node, and keep it dead until this fault starts it."""
         with self._holds.changed:
             self._holds.dead[node].add(self)

@@ -55,24 +55,24 @@ def _receipt_of_nodes(nodes: Sequence[str], verb: str, running: Sequence[str], e
     return Receipt("confirmed", f"{', '.join(nodes)} {effect} until the heal")
 
 
-def kill_node(target: Target, node: str, *, host: bool) -> None:
+def kill_node(target: Target, node: str, *, host: bool | None) -> None:
     """Call ``Target.kill``. A user's stand-in for the target need not know its option ``host``."""
-    if host:
+    if host is None:
         target.kill(node)
     else:
-        target.kill(node, host=False)
+        target.kill(node, host=host)
 
 
 class KillFault(NodeFault):
     """Kills nodes with SIGKILL. They restart on their own data when the fault ends.
 
-    Their peers see silence. If ``host`` is false, they see closed and refused connections, as clients always do.
+    ``host`` is that of ``Target.kill``.
     """
 
     mechanisms = (Mechanism.KILL,)
     verb = "killed"
 
-    def __init__(self, name: str, node: str, *, host: bool = True) -> None:
+    def __init__(self, name: str, node: str, *, host: bool | None = None) -> None:
         super().__init__(name, node)
         self._kills_host = host
 
@@ -121,7 +121,7 @@ class StopFault(KillFault):
 class KillN(KillFault):
     """Kills the first ``count`` nodes in the topology's order, as reckon's ``kill-n`` does."""
 
-    def __init__(self, name: str, count: int, *, host: bool = True) -> None:
+    def __init__(self, name: str, count: int, *, host: bool | None = None) -> None:
         super().__init__(name, f"the first {count}", host=host)
         self._count = count
 

@@ -19,7 +19,7 @@ _PAUSE_SHOWS_WITHIN_S = 0.2
 
 
 class KillStep(KillFault):
-    """Kills a node with SIGKILL. If ``host`` is false, its kernel stays reachable and closes its connections."""
+    """Kills a node with SIGKILL."""
 
     def start(self, target: Target, random: Random) -> Effect:
         """End the node. That is done even if it has crashed, because its other programs may still run."""

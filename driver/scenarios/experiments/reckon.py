@@ -8,15 +8,15 @@ from collections.abc import Collection, Iterator
 _MIDDLE_THIRD = "@33.3333%..66.6667%"
 FAILURES = {
     "none": "none",
-    "leader": "leader(peers=resets)",
-    "leader-recovery": "leader-recovery(peers=resets)",
+    "leader": "leader",
+    "leader-recovery": "leader-recovery",
     "partial-partition": f"partial-partition(how=drop-at-sender){_MIDDLE_THIRD}",
     "intermittent-partial": f"intermittent-partial(how=drop-at-sender){_MIDDLE_THIRD}",
     "intermittent-full": f"intermittent-full(how=drop-at-sender){_MIDDLE_THIRD}",
-    "kill-n": "kill-n(n={count},peers=resets)@50%..",
+    "kill-n": "kill-n(n={count})@50%..",
     "stat": "none",
 }
-"""reckon's failures as raftmon's faults. It ends only a node's process, and cuts links in their senders' firewalls.
+"""reckon's failures as raftmon's faults. It cuts links in their senders' firewalls.
 
 It spreads a failure's steps evenly over the run: a single one comes at one half, and two at one and two thirds.
 """

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import shutil
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +16,7 @@ from raftmon.driver.analysis.account.reading import require_raft_of_run
 from raftmon.driver.histories.outages import answer_times
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, TIMERS_OF_2021
+from raftmon.driver.storage.older_runs import FORMER_COMPARED_FAULTS
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell, Matrix
@@ -28,6 +29,7 @@ _LONGEST_RUN_S = 25 * 3600.0  # clients may work for a day
 _SHORTEST_BIN_S = 0.5
 _MOST_BINS = 240
 _EXPERIMENT_OF_FAULT = {FAILURES[name]: name for name in COMPARED}
+_EXPERIMENT_OF_FAULT |= {former: _EXPERIMENT_OF_FAULT[fault] for fault, former in FORMER_COMPARED_FAULTS.items()}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,8 +79,10 @@ class ComparedRun:
 
 
 def locate_comparison(matrix: Matrix, store: Path) -> Path:
-    """Return the folder with the list of a comparison's runs."""
-    return locate_sweep(store, "compare", matrix)
+    """Return the folder with the list of a comparison's runs, which an earlier release may have begun."""
+    former = replace(matrix, faults=tuple(FORMER_COMPARED_FAULTS.get(fault, fault) for fault in matrix.faults))
+    folder = locate_sweep(store, "compare", former)
+    return folder if folder.exists() else locate_sweep(store, "compare", matrix)
 
 
 def observe_systems(
@@ -100,8 +104,10 @@ def observe_systems(
     folder = locate_comparison(matrix, store)
     if not resume:
         shutil.rmtree(folder, ignore_errors=True)  # removes the sweep's list of runs, but not the runs
+        folder = locate_comparison(matrix, store)
 
-    with contextlib.closing(open_sweep(store, folder.name, matrix, resume=folder.exists())) as sweep:
+    is_begun = folder.exists()
+    with contextlib.closing(open_sweep(store, folder.name, None if is_begun else matrix, resume=is_begun)) as sweep:
         say(f"{matrix.count} runs, {len(sweep.missing())} to do")
         sweep.run(workers, store, _LONGEST_RUN_S, "all", report_run)
         return [read_run(RunFolder(Path(row["path"])), row["system"]) for row in sweep.rows()]

@@ -25,6 +25,7 @@ def scenario_text(finding: FoundProgram, origin: str, more_fields: Mapping[str, 
         "seen": in_short(finding.text),
         "needs": "; ".join(map(str, finding.program.steps)),
         "nodes": finding.program.nodes,
+        "peers": "resets",  # a search has no monitor, and so no other kill
         **more_fields,
     }
     constants = [f"PROGRAM = {program_source(finding.program, finding.kind)}"]

@@ -101,6 +101,7 @@ def plan_session(config: DebugConfig) -> DebugPlan:
         options=dict(subject.options),
         nodes=config.nodes,
         codecs=subject.codecs,
+        peers=subject.peers,
     )
     default_server = "" if is_file(subject.system) else Path(server_path or subject.system).name
     return DebugPlan(run, subject.server or default_server, config.breaks, steps, faults)
@@ -129,6 +130,7 @@ def _read_subject_and_steps(config: DebugConfig) -> tuple[Subject, list[str]]:
         server=config.subject.server or from_file.server,
         options={**from_file.options, **config.subject.options},
         codecs=config.subject.codecs or from_file.codecs,
+        peers=from_file.peers,
     )
     return subject, steps
 

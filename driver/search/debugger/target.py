@@ -232,7 +232,9 @@ class DebugTarget:
 
         schedule = ScheduleResult(steps=[step for step, _ in steps], trace=[effect for _, effect in steps])
         options = {name: value for name, value in cluster_options.system_options.items() if name != "server"}
-        subject = Subject(self._cluster.system, self._server or None, options, cluster_options.codecs)
+        subject = Subject(
+            self._cluster.system, self._server or None, options, cluster_options.codecs, cluster_options.peers
+        )
         sentence = "steps chosen by hand with raftmon step"
         text = format_scenario(schedule, sentence, subject, "Written by raftmon step.", target.parent)
 

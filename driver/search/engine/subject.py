@@ -9,16 +9,21 @@ from typing import Any
 
 from raftmon.adapters.registry import hide_options
 from raftmon.setup.plugins.registry import is_file
+from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """The system to search: its name or file, its server as the user gave it, the adapter's options, and its codecs."""
+    """The system to search: its name or file, its server as the user gave it, the adapter's options, and its codecs.
+
+    ``peers`` is what the other nodes see of a kill.
+    """
 
     system: str
     server: str | None = None
     options: Mapping[str, Any] = field(default_factory=dict)
     codecs: tuple[str, ...] = ()
+    peers: Peers = DEFAULT_PEERS
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "options", hide_options(self.system, self.options))  # the class is frozen

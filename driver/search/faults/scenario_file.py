@@ -86,6 +86,7 @@ def _scenario_fields(
     if not is_file(config.system) or spec != config.system_name:  # a system of one's own has no versions
         yield "affected", (spec,)
     yield "workload", relative_path(config.workload)
+    yield "peers", config.peers
 
     if config.codecs:
         yield "codecs", tuple(map(relative_path, config.codecs))

@@ -193,8 +193,8 @@ class ControlledNetwork:
         """Crash the node. ``converge`` restarts it."""
         raise NotImplementedError
 
-    def _crash(self, node: str, *, host: bool = True) -> None:
-        """Kill the node with this real name. Unless ``host`` is false, its packets are dropped too."""
+    def _crash(self, node: str, *, host: bool | None = None) -> None:
+        """Kill the node with this real name. ``host`` is that of ``Target.kill``."""
         self._injector.inject("kill", node, host=host)
         self._down.add(node)
 

@@ -60,7 +60,8 @@ def steps_of(file: str) -> ScenarioSteps:
     if not isinstance(steps, str):
         raise InputError(f"{file} has no STEPS of a schedule: raftmon reproduce plays it")
     scenario = loaded.scenario
-    subject = Subject(scenario.system, loaded.server(loaded.affected), dict(scenario.options), scenario.codecs)
+    server = loaded.server(loaded.affected)
+    subject = Subject(scenario.system, server, dict(scenario.options), scenario.codecs, loaded.peers)
     return ScenarioSteps(subject, steps.splitlines())
 
 

@@ -36,6 +36,7 @@ def format_scenario(schedule: ScheduleResult, sentence: str, subject: Subject, o
         "title": "an order of messages",
         "seen": in_short(sentence),
         "needs": needs,
+        "peers": subject.peers,
     }
     if subject.affected:
         fields["affected"] = (subject.affected,)

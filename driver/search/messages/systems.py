@@ -64,4 +64,5 @@ def cluster_options(subject: Subject, seed: int) -> ClusterOptions:
         system=whole_path(subject.system),
         system_options=with_server(subject.system, subject.server, {**defaults, **subject.options}),
         codecs=tuple(map(whole_path, subject.codecs)),
+        peers=subject.peers,
     )

@@ -95,7 +95,7 @@ class ClusterMenu {
     const { mayKill } = this.rights;
     const actions = [
       { verb: "Kill", isPossible: mayKill && node.role !== "down", send: () => this.control("kill", name) },
-      { verb: "Crash", isPossible: mayKill && node.role !== "down", send: () => this.control("crash", name) },
+      { verb: "Fail host", isPossible: mayKill && node.role !== "down", send: () => this.control("fail_host", name) },
       { verb: "Start", isPossible: mayKill && node.can_start, send: () => this.control("start", name) },
     ];
     const rows = [{ text: "process", subject: name, actions }];

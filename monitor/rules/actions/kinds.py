@@ -316,16 +316,19 @@ def _check_field(name: str, value: object) -> int | bytes:
 class Kill(Action):
     """Send SIGKILL to a node (or ``source`` or ``target`` of the link) immediately. The matched packet passes.
 
-    Its ``peers`` see ``silence``, as if the host had failed, or ``resets``, as if only the process had crashed.
+    The node's packets are dropped until its process has ended. Then its peers' connections are reset. If ``peers`` is
+    ``silence``, they learn nothing, as if the host had failed. If it is ``resets``, no packet is dropped, so they also
+    get all that the node had written.
     """
 
     mechanism: ClassVar[Mechanism] = Mechanism.KILL
     once: ClassVar[bool] = True
     node: str
-    peers: Peers = "silence"
+    peers: Peers | None = None
 
     def __post_init__(self) -> None:
-        check_peers("kill", self.peers)
+        if self.peers is not None:
+            check_peers("kill", self.peers)
 
 
 @dataclass(frozen=True, slots=True)

@@ -158,7 +158,7 @@ def _parse_node(cursor: Cursor) -> str:
 
 
 def _parse_kill(cursor: Cursor, _word: str) -> kinds.Action:
-    """Parse what follows ``kill``: ``n3 [peers=resets]``."""
+    """Parse what follows ``kill``: ``n3 [peers=silence]``."""
     options: dict[str, Any] = {"node": _parse_node(cursor)}
     if cursor.accept("peers"):
         cursor.accept("=")
@@ -265,10 +265,10 @@ PACKET_ACTIONS: tuple[RuleWord[kinds.Action], ...] = (
         },
     ),
     RuleWord(
-        "kill n3, kill source, kill leader [peers=resets]",
+        "kill n3, kill source, kill leader [peers=silence]",
         "kills a node at once (SIGKILL), the first time it matches; what matched passes",
         _parse_kill,
-        {kinds.Kill: lambda x: f"kill {_write_node(x.node)}" + ("" if x.peers == "silence" else f" peers={x.peers}")},
+        {kinds.Kill: lambda x: f"kill {_write_node(x.node)}" + (f" peers={x.peers}" if x.peers else "")},
     ),
     RuleWord(
         "pause n3 [2s]",

@@ -65,10 +65,7 @@ def test_an_intermittent_failure_has_reckons_mtbf():
 
 
 def test_kill_n_kills_as_many_as_it_is_told():
-    assert plan("etcd", "simple", "uniform", "kill-n", "--kill-n", "2").faults[0].options == {
-        "n": "2",
-        "peers": "resets",
-    }
+    assert plan("etcd", "simple", "uniform", "kill-n", "--kill-n", "2").faults[0].options == {"n": "2"}
     assert plan("etcd", "simple", "uniform", "kill-n").faults == ()
 
 
@@ -139,8 +136,8 @@ OF_LOSSY_ETCD = (
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
-        (OF_TESTER, ("etcd-pre-vote", "wan", 5, "poisson", "leader(peers=resets)", 500)),
-        (OF_LOSSY_ETCD, ("etcd-no-pre-vote", "simple", 7, "poisson", "kill-n(n=3,peers=resets)@50%..", 1000)),
+        (OF_TESTER, ("etcd-pre-vote", "wan", 5, "poisson", "leader", 500)),
+        (OF_LOSSY_ETCD, ("etcd-no-pre-vote", "simple", 7, "poisson", "kill-n(n=3)@50%..", 1000)),
         (
             "etcd simple none --key-distribution uniform --arrival poisson",
             ("etcd-no-pre-vote", "simple", 3, "poisson", "none", 1000),

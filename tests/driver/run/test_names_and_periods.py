@@ -45,7 +45,7 @@ def run(store, *options, duration_s=2, **how):
 def own_run(tmp_path_factory):
     """A run with raftmon's own rules of each kind, and a user's rule that has taken the name of one of them."""
     # n3 dies first, and for longer than an election timeout: whoever led, a peer sends it a packet meanwhile.
-    faults = "kill-n3@0.3s..3.3s,kill-n2@3.7s..4.2s,halves@4.6s..4.9s"
+    faults = "kill-n3(peers=silence)@0.3s..3.3s,kill-n2(peers=silence)@3.7s..4.2s,halves@4.6s..4.9s"
     options = ("--link-latency", "1ms", "--fault", faults, "--rule", "dead-n3: n1->n2 port 9999 drop")
     done, folder = run(tmp_path_factory.mktemp("own"), *options, duration_s=6)
     assert done.returncode in (0, 2), done.stderr

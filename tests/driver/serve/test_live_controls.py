@@ -190,7 +190,7 @@ def test_without_messages_an_older_term_shows_that_a_node_has_not_reconnected(ru
         ("delay", {"links": ["n1->n2"], "ms": 1e12}, "delay"),
         ("heal_links", {"links": ["n1->n2"]}, "no rule to heal"),
         ("kill", "n9", "no such node"),
-        ("crash", "n9", "no such node"),
+        ("fail_host", "n9", "no such node"),
     ],
 )
 def test_bad_input_changes_nothing(run, operation, argument, words):

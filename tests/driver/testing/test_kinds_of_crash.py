@@ -1,4 +1,4 @@
-"""Every way to kill a node can stage a failed host, whose peers see silence, and a crashed process, with resets."""
+"""Every way to kill a node closes its connections by default, and can stage a failed host, whose peers see silence."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def count_connections(cluster, node, peer):
     return sum(row[2][:8] in addresses and row[3] == "01" for row in rows)
 
 
-@pytest.mark.parametrize("options", [{}, {"peers": "resets"}], ids=["default", "resets"])
+@pytest.mark.parametrize("options", [{}, {"peers": "silence"}], ids=["default", "silence"])
 @pytest.mark.parametrize("way", [by_test, by_fault, by_line, by_function, by_context])
 def test_the_peers_kernel_sees_the_chosen_kind(cluster, monitor, tmp_path, way, options):
     cluster.wait_healthy()
@@ -76,18 +76,18 @@ def test_the_peers_kernel_sees_the_chosen_kind(cluster, monitor, tmp_path, way, 
 
     with way(cluster, monitor, victim, options, tmp_path):
         cluster.client(leader).write("x", 1)
-        if options:
+        if not options:
             eventually(lambda: not count_connections(cluster, leader, victim), "the end of the connections", 5)
         else:
             assert count_connections(cluster, leader, victim) >= 4
-    assert cluster.inner.folder.read_log().downtimes[-1].cause.peers == options.get("peers", "silence")
+    assert cluster.inner.folder.read_log().downtimes[-1].cause.peers == options.get("peers", "resets")
 
 
 @pytest.mark.parametrize("name", ["restart-{node}", "wal-truncate(node={node},bytes=1)"])
 def test_a_fault_that_restarts_a_node_has_the_choice(cluster, name):
     cluster.wait_healthy()
-    with cluster.fault(name.format(node=cluster.followers()[0]), peers="resets"):
-        assert cluster.inner.folder.read_log().downtimes[-1].cause.peers == "resets"
+    with cluster.fault(name.format(node=cluster.followers()[0]), peers="silence"):
+        assert cluster.inner.folder.read_log().downtimes[-1].cause.peers == "silence"
 
 
 def test_an_unknown_kind_kills_nothing(cluster, monitor):

@@ -55,6 +55,33 @@ def signals_of(process: subprocess.Popen[bytes], told: Told) -> NodeSignals:
     return nodes
 
 
+@pytest.mark.parametrize(
+    ("default", "chosen", "expected"),
+    [
+        ("resets", None, ["silent while alive", "reset when dead"]),
+        ("silence", None, ["silent while alive"]),
+        ("resets", "silence", ["silent while alive"]),
+        ("silence", "resets", []),
+    ],
+)
+def test_a_kill_drops_the_nodes_packets_until_its_process_has_ended(sleeper, default, chosen, expected):
+    steps = []
+
+    def note(step):
+        return lambda node: steps.append(f"{step} {'when dead' if nodes.ended(node) else 'while alive'}")
+
+    told = Told()
+    nodes = NodeSignals(possible=True, on_act=told, peers=default, silence=note("silent"), end_silence=note("reset"))
+    nodes.know("n1", sleeper.pid, start_ticks(sleeper.pid))
+    nodes.kill("n1", "r1", chosen)
+    nodes.kill("n1", "r1", chosen)
+    nodes.close()
+
+    assert steps == expected
+    assert sleeper.wait(10) == -signal.SIGKILL
+    assert told.acts[0].peers == (chosen or default)
+
+
 def test_a_node_is_killed_and_that_is_told(sleeper: subprocess.Popen[bytes]) -> None:
     told = Told()
     nodes = signals_of(sleeper, told)

@@ -12,12 +12,12 @@ from tests.driver.run.cluster.simulation import NODES, list_node_events
 from tests.driver.run.cluster.virtual_time import KERNEL_POLL_S
 
 
-def test_a_killed_node_is_cut_off_until_it_is_started_with_its_data(simulation):
+def test_the_node_of_a_failed_host_is_cut_off_until_it_is_started_with_its_data(simulation):
     cluster = simulation.start()
     (cluster.log_folder("n2") / "wal").touch()
 
-    cluster.kill("n2")
-    cluster.kill("n2")
+    cluster.kill("n2", host=True)
+    cluster.kill("n2", host=True)
     assert simulation.processes["n2"].returncode == -signal.SIGKILL
     assert simulation.monitor.lines == {"dead-n2": "n2->n1,n3,n4 or n1,n3,n4->n2 drop"}
 
@@ -28,7 +28,7 @@ def test_a_killed_node_is_cut_off_until_it_is_started_with_its_data(simulation):
     assert list_node_events(cluster) == ["n2 killed", "n2 killed", "n2 started"]
 
 
-@pytest.mark.parametrize(("host", "monitored"), [(False, True), (True, False)])
+@pytest.mark.parametrize(("host", "monitored"), [(None, True), (False, True), (True, False)])
 def test_a_process_can_be_killed_without_cutting_off_its_host(simulation, host, monitored):
     cluster = simulation.start(monitored=monitored)
 
@@ -38,6 +38,15 @@ def test_a_process_can_be_killed_without_cutting_off_its_host(simulation, host, 
 
     cluster.start("n2")
     assert cluster.alive() == NODES
+
+
+@pytest.mark.parametrize(("host", "peers"), [(None, "silence"), (False, "resets")])
+def test_a_kill_that_does_not_choose_is_that_of_the_run(simulation, host, peers):
+    cluster = simulation.start(peers="silence")
+
+    cluster.kill("n2", host=host)
+    assert ("dead-n2" in simulation.monitor.lines) == (peers == "silence")
+    assert cluster.folder.read_log().downtimes[-1].cause.peers == peers
 
 
 def test_only_running_members_count_as_restarted(simulation):

@@ -213,7 +213,7 @@ class FakeTarget:
 
     def silence_hosts(self, nodes) -> None: ...
 
-    def kill(self, node: str) -> None:
+    def kill(self, node: str, *, host: bool | None = None) -> None:
         self.dead.add(node)
         self.killed.add(node)
         self.log.append(f"kill {node}")

@@ -118,21 +118,21 @@ def test_own_clients_reconnect_after_a_power_cut_and_a_program_beside_them_gets_
 
 
 def kill_by_fault(cluster, _monitor):
-    cluster.kill("n1")
+    cluster.kill("n1", peers="silence")
 
 
 def kill_by_click(cluster, _monitor):
-    cluster.inner.monitor.kill("n1", "kill-n1")
+    cluster.inner.monitor.kill("n1", "kill-n1", "silence")
 
 
 def kill_by_rule(cluster, monitor):
-    with monitor.rule("n1->n2 kill source"):
+    with monitor.rule("n1->n2 kill source peers=silence"):
         eventually(lambda: "n1" not in cluster.inner.alive(), "the kill")
 
 
 @pytest.mark.cluster(nodes=2)
 @pytest.mark.parametrize("kill", [kill_by_fault, kill_by_click, kill_by_rule])
-def test_a_killed_node_sends_its_peers_nothing_but_a_reset_at_its_restart(cluster, monitor, kill):
+def test_a_failed_host_sends_its_peers_nothing_but_a_reset_at_its_restart(cluster, monitor, kill):
     n1 = cluster.inner.topology.host("n1")
     with cluster.on("n1"):
         listener = socket.create_server((n1.address, 0))

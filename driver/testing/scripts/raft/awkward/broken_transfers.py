@@ -128,7 +128,7 @@ class BrokenHandover:
             raft.only("not MsgTimeoutNow")
             begin_transfer(raft, target)
             order = raft.expect(orders)
-            raft.cluster.kill(target)
+            raft.cluster.kill(target, peers="silence")  # the held order must not arrive
             reached = Reached(f"{leader} was transferring its leadership to {target}", [order], [target])
             return _keep_or_lose_leader(raft, reached, stays=self.leader_stays)
 
@@ -144,5 +144,5 @@ def _keep_or_lose_leader(raft: TestRaft, reached: Reached, *, stays: bool) -> Re
     if stays:
         need_in_office(raft, raft.leader, raft.term, reached.evidence[-1])
         return reached
-    raft.cluster.kill(raft.leader)
+    raft.cluster.kill(raft.leader, peers="silence")  # its undelivered messages are lost
     return replace(reached, gone=[*reached.gone, raft.leader])

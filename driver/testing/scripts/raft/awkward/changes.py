@@ -82,7 +82,8 @@ class HalfChange:
             facts.append(f"{longest} had the longest log")
 
         raft.only()
-        raft.cluster.kill(*(node for node in gone if node in raft.cluster.inner.alive()))
+        # What they have not delivered must be lost, or the unaware node could still learn of the change.
+        raft.cluster.kill(*(node for node in gone if node in raft.cluster.inner.alive()), peers="silence")
         if restarted := names.get(self.restarted):
             facts.append(f"{restarted} had a {raft.crash(restarted)}")
         self._prove_ignorance(raft, unaware, entry)

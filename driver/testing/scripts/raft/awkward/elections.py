@@ -89,7 +89,7 @@ class Disagreement:
         first = [] if raft.has_pre_vote else [node for node in self.ahead.select(a, b) if node in restarted]
         behind = [node for node in (a, b) if first and node not in first]
         with raft.paused(*behind):
-            raft.cluster.kill(lost)
+            raft.cluster.kill(lost, peers="silence")  # its undelivered messages are lost
             faults = {node: raft.crash(node) for node in first}
             for node in first:
                 raft.wait_started(node)
@@ -187,7 +187,7 @@ def _leave_stale_leader(raft: TestRaft) -> Reached:
     orphan = raft.propose(stale)
     with raft.paused(stale):
         append = commit_in_new_term(raft, lost, voter)
-        raft.cluster.kill(lost)
+        raft.cluster.kill(lost, peers="silence")  # its undelivered messages are lost
         raft.allow_all()  # or the stale leader may step down for lack of responses before it meets the voter
 
     leads = raft.expect(f"{stale}->{voter} {LEADS} term = {raft.term}")
