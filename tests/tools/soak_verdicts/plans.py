@@ -60,7 +60,8 @@ CUTS = (
     "chain",
 )
 FAULTS = (
-    *[Template("kill-{who}", Effect.KILL)] * 4,
+    *[Template("kill-{who}", Effect.KILL)] * 2,
+    *[Template("kill-{who}(peers=silence)", Effect.KILL)] * 2,
     *[Template("pause-{who}", Effect.PAUSE)] * 3,
     Template("restart-{who}", Effect.KILL),
     *(Template(name, Effect.DROP) for name in CUTS),

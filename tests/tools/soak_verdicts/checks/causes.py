@@ -18,7 +18,7 @@ _STALLING = Effect.DISK | Effect.MAINTENANCE
 _EFFECTS_BEHIND = {
     "dead": Effect.KILL,
     "paused": Effect.PAUSE,
-    "unreachable": Effect.DROP | Effect.KILL,  # raftmon takes the host of a killed node off the network
+    "unreachable": Effect.DROP | Effect.KILL,  # a silent kill takes the node's host off the network
     "refused": Effect.REJECT,
     "reset": Effect.REJECT,
     "one-way-loss": _LOSING,
