@@ -17,6 +17,7 @@ from collections import OrderedDict
 from collections.abc import Mapping
 from typing import Any
 
+from raftmon.adapters.nats.group_names import GroupNames
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
 from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps, UnitRewriter
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed
@@ -205,11 +206,12 @@ _SNAPSHOTS = (1, 6)  # types of entries
 
 
 class _RouteKnowledge:
-    """The inboxes and server names that all routes of one capture share."""
+    """The inboxes and the names of servers and groups that all routes of one capture share."""
 
     def __init__(self) -> None:
         self.inboxes: OrderedDict[bytes, tuple[str, str, int]] = OrderedDict()
         self.names: dict[str, str] = {}
+        self.groups = GroupNames()
 
     def remember(self, inbox: bytes, kind: str, group: str, term: int) -> None:
         """Record the kind and group of the responses that this inbox gets, and the term of its newest request."""
@@ -241,6 +243,9 @@ class NatsTap(FramedTap):
         self._shared = shared
         self._has_greeted = joined
         self._is_account_route = False
+
+    def lost(self) -> None:
+        self._shared.groups.note_gap()
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
         match = JOIN.search(data, place)
@@ -337,6 +342,8 @@ class NatsTap(FramedTap):
             # An inbox's subject shows neither kind nor group. They were remembered from the request that named it.
             kind, group, request_term = request
             stored = kind == "AE"
+        else:
+            group = self._name_group(kind, group, payload)
 
         message: RaftMessage | None
         if kind == "V" and len(payload) == _VOTE_REQUEST_LAYOUT.size:
@@ -372,8 +379,18 @@ class NatsTap(FramedTap):
             return False
 
         if message is not None:
+            self._shared.groups.learn(message)
             self.out.message(message)
         return message is not None
+
+    def _name_group(self, kind: str, group: str, payload: bytes) -> str:
+        """Return the name of the log to which a request on the subject ``$NRG.KIND.GROUP`` belongs."""
+        last_index = None
+        if kind == "V" and len(payload) == _VOTE_REQUEST_LAYOUT.size:
+            *_, last_index, _candidate = _VOTE_REQUEST_LAYOUT.unpack(payload)
+        elif kind == "AE" and len(payload) >= _APPEND_LAYOUT.size:
+            *_, last_index, _entry_count = _APPEND_LAYOUT.unpack_from(payload)
+        return self._shared.groups.name_log(group, is_empty=last_index == 0)
 
     def _read_append(
         self, payload: bytes, group: str, first: int, mark: int, raw: bytes, *, stored: bool
@@ -511,7 +528,6 @@ CODEC = Codec(
         acks_indexed=True,
         sends_connected=("route",),
         change_types=frozenset({3, 4}),
-        reuses_group_names=True,  # before 2.14, when a stream is scaled to one replica and back
         not_asked="answers may carry an older term, catch-up repeats old appends: rules about them are not checked",
     ),
 )

@@ -38,7 +38,6 @@ class Variant:
     - ``commits_with_half``: if the number of voters is even, half of them can commit an entry or confirm a read
       (Flexible Paxos).
     - ``restores_by_snapshot``: a leader that restores a backup sends it as a snapshot beyond the end of its log.
-    - ``reuses_group_names``: a group may be deleted and created again with an empty log, under the same name.
     - ``removes_entries``: a named group deletes old entries without a snapshot, so a follower may never get them.
     """
 
@@ -62,5 +61,4 @@ class Variant:
     heartbeats_match: bool = False
     commits_with_half: bool = False
     restores_by_snapshot: bool = False
-    reuses_group_names: bool = False
     removes_entries: bool = False

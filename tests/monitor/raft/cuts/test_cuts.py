@@ -41,6 +41,7 @@ def test_a_whole_capture_of_a_valid_run_is_complete_and_has_no_violation(recordi
 @example(seed=2, is_named=False)  # begins late, and has two pre-candidates of hashicorp/raft in one term
 @example(seed=5, is_named=False)  # on a host that is cut off from a later leader
 @example(seed=12, is_named=False)  # lacks the last request of a connection of hashicorp/raft
+@example(seed=46, is_named=False)  # lacks the entry that scales a stream of NATS down
 @example(seed=105, is_named=True)  # joins a connection on which a deposed leader's old appends are still waiting
 def test_no_cut_of_a_valid_run_has_a_violation(recording, seed, is_named):
     description, packets = draw(load(recording), seed)
