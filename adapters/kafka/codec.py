@@ -217,7 +217,8 @@ def entries_of(data: bytes, *, metadata: bool) -> list[Entry]:
     for batch in batches(data):
         term = batch.epoch if metadata else batch.epoch + 1
         if batch.attributes & COMPRESSION:
-            entries.append(VariableEntry(term, batch.end, batch.raw))  # compaction removes records from it
+            # Compaction removes records from such a batch, so its bytes may differ.
+            entries.append(VariableEntry(term, batch.end, batch.raw, left_out="for the contents of compressed batches"))
             continue
         for offset, key, value in records_in(FieldReader(batch.raw, BATCH_HEAD), batch):
             kind = 0

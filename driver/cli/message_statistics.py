@@ -166,7 +166,8 @@ def _list_unchecked(stats: dict[str, Any]) -> set[str]:
     """Return the rules that were skipped for all or part of the recording."""
     conformance = stats["conformance"]
     skipped_for_gaps = (conformance.get("not_asked") or {}).get("rules", ())
-    return {*skipped_for_gaps, *list_doubted(stats), *conformance.get("excused", {})} & _select_rules(stats).keys()
+    unchecked = {*skipped_for_gaps, *list_doubted(stats), *conformance.get("excused", {})}
+    return {*unchecked, *conformance.get("left_out", {})} & _select_rules(stats).keys()
 
 
 def _count_occasions(rule: Mapping[str, Any]) -> int:
@@ -193,7 +194,7 @@ def _summarize_rules(stats: dict[str, Any]) -> str:
         clauses.append(f"{len(unexercised)} of {len(rules)} rules were not exercised")
     if unchecked := _list_unchecked(stats):
         clauses.append(f"{len(unchecked)} of {len(rules)} rules could not be fully checked")
-    return "; ".join(clauses)
+    return "; ".join([*clauses, *describe_left_out(stats)])
 
 
 def _print_violations(violations: list[dict[str, Any]]) -> None:
@@ -286,7 +287,7 @@ def _print_rules(stats: dict[str, Any]) -> None:
     if conformance.get("complete") is False:
         why = (conformance.get("not_asked") or {}).get("why", "bytes of the record are missing")
         print(f"{why}: from then on, rules that need every message were skipped")
-    for clause in (*describe_left_out(stats), *describe_doubts(stats)):
+    for clause in describe_doubts(stats):
         print(clause)
     for name, reason in conformance.get("excused", {}).items():
         print(f"{name} was skipped after {reason}")

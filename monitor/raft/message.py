@@ -111,9 +111,13 @@ class Entry:
 
 @dataclass(slots=True)
 class VariableEntry(Entry):
-    """An entry whose ``data`` a correct node may encode differently each time. Checks compare only ``fixed``."""
+    """An entry whose ``data`` a correct node may encode differently each time. Checks compare only ``fixed``.
+
+    If that lacks the entry's content, ``left_out`` completes the caveat "log_matching was not checked ...".
+    """
 
     fixed: bytes = b""
+    left_out: str = ""
 
 
 @dataclass(slots=True)

@@ -378,7 +378,8 @@ class Invariants:
             remedy = f"{'; '.join(corrections)} (docs/reference/raft-by-names.md)"
         elif self.raised:  # an exception of the codec ends the checks
             why = "" if self.raised in unchecked else f"; the codec raised {self.raised}"
-            sentence = f"no Raft invariant violated in the {messages:,} messages that were understood{unchecked}{why}"
+            sentence = f"no Raft invariant violated in the {messages:,} messages that were understood"
+            sentence = "; ".join([sentence, *caveats]) + why
             remedy = "fix the codec, with raftmon decode and raftmon test codec"
         else:
             valid = Valid.YES

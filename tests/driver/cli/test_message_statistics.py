@@ -4,10 +4,13 @@ import json
 import re
 import sqlite3
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 
 from raftmon.driver.cli import main
+from raftmon.monitor.raft.checks import MessageChecks
+from raftmon.monitor.raft.message import VariableEntry
 from tests.driver.analysis.messages.recordings import acknowledge, announce, append, record
 from tests.monitor.raft.wire import message
 from tests.stored.samples import unpacked
@@ -100,3 +103,15 @@ def test_an_unidentified_node_is_a_question_mark(tmp_path, show):
     verbose = show(tmp_path / "messages.sqlite", "-v")
     assert "?->n2" in verbose.partition("follower lag")[0]
     assert "None" not in verbose
+
+
+def test_no_violation_says_what_was_left_out(tmp_path, show):
+    entry = VariableEntry(2, 5, b"batch", left_out="for compressed batches")
+    sent = replace(append("n1", "n2", 2, 5), entries=(entry,))
+    checks = MessageChecks()
+    checks.feed(sent, None, True)
+    record(tmp_path, sent, **checks.summary()).close()
+
+    summary = " ".join(show(tmp_path / "messages.sqlite").split())
+    assert re.search(r"no violation;.* log_matching was not checked for compressed batches", summary)
+    assert re.search(r"log_matching +not fully checked", show(tmp_path / "messages.sqlite", "-v"))

@@ -140,21 +140,15 @@ def test_only_the_fixed_part_of_a_variable_entry_is_compared(fixed, rules):
     assert judge(first, second)[0] == rules
 
 
-def test_a_name_may_go_to_a_new_log_only_where_the_protocol_reuses_names():
-    def found(data):
-        entry = message("MsgApp", "n1", "n2", 1, entries=[(1, 1, data)])
-        commit = message("MsgApp", "n1", "n2", 1, log_term=1, index=1, commit=1)
-        return (*elect(1, (0, 0)), entry, acknowledge("n2", 1, 1), commit)
-
-    record = (*found(b"old"), *found(b"new"))
-
-    assert "log_matching" in judge(*record)[0]
-    assert judge(*record, reuses_group_names=True) == (
-        [],
-        ["log_matching was not checked across a point at which a group may have been created again"],
-    )
-    changed = message("MsgApp", "n1", "n3", 1, entries=[(1, 1, b"other")])
-    assert judge(*record, changed, reuses_group_names=True)[0] == ["log_matching"]
+def test_entries_whose_contents_are_not_compared_get_a_caveat_also_in_steady_traffic():
+    checks = check(*elect(2, (1, 9)), append(2, 10), append(2, 10, "n3"))
+    for target, data in (("n2", b"all records"), ("n3", b"compacted")):
+        entry = VariableEntry(2, 12, data, left_out="for compressed batches")
+        sent = dataclasses.replace(message("MsgApp", "n1", target, 2, log_term=2, index=11), entries=(entry,))
+        if not checks.steady(sent, None, True):
+            checks.feed(sent, None, True)
+    assert checks.conformance.violations == []
+    assert describe_coverage(checks.summary()) == ["log_matching was not checked for compressed batches"]
 
 
 def test_missed_entries_count_only_if_the_node_cannot_have_got_them_elsewhere():
