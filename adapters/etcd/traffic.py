@@ -234,6 +234,9 @@ class _CallDirection:
         if not self._is_client:
             self._conversation.finish(stream)
 
+    def reset(self, stream: int) -> None:
+        self.ended(stream)
+
     def end(self) -> None:
         """See ``Http2Streams``."""
 

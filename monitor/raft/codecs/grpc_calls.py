@@ -125,6 +125,7 @@ class GrpcCalls(Calls):
         super().__init__(out, client, server, joined=joined)
         self.types = _load_message_classes(self.descriptor)
         self.methods: dict[int, str] = {}
+        self._closed_streams: dict[int, None] = {}  # the latest calls that the server has ended
         self._stream_headers: dict[tuple[int, bool], dict[str, str]] = {}  # by the stream, and whether of its request
 
     def read(self, call: GrpcMessage, raw: bytes, channel: Channel, first: int, mark: int) -> None:
@@ -211,6 +212,8 @@ class _Messages(Http2Streams):
                 del calls.methods[next(iter(calls.methods))]
             calls.methods[stream] = fields[":path"]
             self._forget(stream)
+        elif fields.get("grpc-status", "0") != "0":  # a call that fails may break off its response
+            self._forget(stream)
 
         if len(calls._stream_headers) >= _MAX_STREAMS:
             del calls._stream_headers[next(iter(calls._stream_headers))]
@@ -219,7 +222,7 @@ class _Messages(Http2Streams):
     def body(self, stream: int, data: bytes, mark: int) -> None:
         if stream in self.calls.methods:
             self._tap(stream).data(data, mark)
-        else:
+        elif stream not in self.calls._closed_streams:  # the server ignores the rest of such a request
             self.calls.out.taps.skipped += len(data)
 
     def _tap(self, stream: int) -> _CallTap:
@@ -232,11 +235,26 @@ class _Messages(Http2Streams):
 
     def ended(self, stream: int) -> None:
         """Count a stream's unfinished message as unparsed. The end of the response also ends the call."""
-        self.calls.out.taps.unparsed += self._forget(stream)
+        unfinished = self._forget(stream)
+        if stream not in self.calls._closed_streams:
+            self.calls.out.taps.unparsed += unfinished
         if not self.request:
-            self.calls.methods.pop(stream, None)
-            for request in (True, False):
-                self.calls._stream_headers.pop((stream, request), None)
+            self._close_call(stream)
+
+    def reset(self, stream: int) -> None:
+        """Discard a stream's unfinished message. Its receiver never gets it, so the recording lacks nothing."""
+        self._forget(stream)
+        self.ended(stream)
+
+    def _close_call(self, stream: int) -> None:
+        calls = self.calls
+        calls.methods.pop(stream, None)
+        for request in (True, False):
+            calls._stream_headers.pop((stream, request), None)
+
+        if len(calls._closed_streams) >= _MAX_STREAMS:
+            del calls._closed_streams[next(iter(calls._closed_streams))]
+        calls._closed_streams[stream] = None
 
     def _forget(self, stream: int) -> int:
         """Forget a call, and return the size of its unfinished message."""

@@ -62,7 +62,10 @@ class Http2Streams(Protocol):
         """Take the next bytes of a stream's DATA frames, from packet ``mark``."""
 
     def ended(self, stream: int) -> None:
-        """Note that the stream has ended or was reset."""
+        """Note that this direction of the stream is complete."""
+
+    def reset(self, stream: int) -> None:
+        """Note that the sender has cancelled the stream."""
 
     def lose(self) -> None:
         """Note that bytes were lost, which may belong to any stream."""
@@ -331,7 +334,7 @@ class Http2TapInPython:
             if flags & _END_STREAM:
                 self._streams.ended(stream)
         elif kind == _RESET:
-            self._streams.ended(stream)
+            self._streams.reset(stream)
         elif kind in (_HEADERS, _PUSH):
             if kind == _PUSH:
                 body = body[4:]  # without the promised stream's id

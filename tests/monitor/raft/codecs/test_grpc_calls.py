@@ -235,3 +235,42 @@ def test_what_follows_a_taken_message_comes_with_it() -> None:
     assert bench >> over << b""
     bench.stage.table.give(1)
     assert bench >> 0 << vote + over >> over << over
+
+
+VOTE = grpc(Ask(term=3, pad=b"p" * 100))
+RESULT = grpc(Answer(term=3, ok=True))
+RESET = frame(3, 0, 1, bytes(4))
+DEADLINE_EXCEEDED = frame(1, 5, 1, hpack.Encoder().encode([(":status", "200"), ("grpc-status", "4")]))
+
+
+def decode_call(*parts: tuple[str, bytes]) -> tuple[Decoder, list[str]]:
+    """Return the decoder and the kinds of messages after a call with these parts, and a complete second call."""
+    encoder = hpack.Encoder()
+    fields = [(":method", "POST"), (":path", "/toy.Raft/Vote")]
+    first, second = (frame(1, 4, stream, encoder.encode(fields)) for stream in (1, 3))
+    talked = [("client", PREFACE + first), *parts, ("client", second + frame(0, 1, 3, VOTE))]
+    decoder, messages = decoded(CODEC, talked)
+    return decoder, [message.kind for message in messages]
+
+
+@pytest.mark.parametrize(
+    ("parts", "votes"),
+    [
+        ([("client", frame(0, 0, 1, VOTE[:40]) + RESET)], 1),
+        ([("client", frame(0, 0, 1, VOTE[:40])), ("server", RESET), ("client", frame(0, 1, 1, VOTE[40:]))], 1),
+        ([("client", frame(0, 0, 1, VOTE[:40])), ("server", DEADLINE_EXCEEDED), ("client", RESET)], 1),
+        ([("server", DEADLINE_EXCEEDED), ("client", frame(0, 1, 1, VOTE))], 1),
+        ([("client", frame(0, 1, 1, VOTE)), ("server", frame(0, 0, 1, RESULT[:6]) + RESET)], 2),
+        ([("client", frame(0, 1, 1, VOTE)), ("server", frame(0, 0, 1, RESULT[:6]) + DEADLINE_EXCEEDED)], 2),
+    ],
+    ids=["by the client", "by the server", "by both", "before the request", "in the response", "by a status"],
+)
+def test_a_cancelled_call_is_no_gap_in_the_recording(parts: Talk, votes: int) -> None:
+    decoder, kinds = decode_call(*parts)
+    assert (decoder.what_is_missing(), kinds) == ("", ["MsgVote"] * votes)
+    assert decoder.buffers.used == 0
+
+
+def test_a_stream_that_is_complete_within_a_message_is_not_understood() -> None:
+    decoder, _ = decode_call(("client", frame(0, 1, 1, VOTE[:40])))
+    assert decoder.what_is_missing() == "40 bytes between nodes could not be read"

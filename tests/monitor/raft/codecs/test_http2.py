@@ -31,6 +31,9 @@ class Streams:
     def ended(self, stream):
         self.seen.append((stream, "ended"))
 
+    def reset(self, stream):
+        self.seen.append((stream, "reset"))
+
     def lose(self):
         self.seen.append("lost")
 
