@@ -17,12 +17,15 @@ from raftmon.driver.histories.history import History
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.view import ACK, SYN
 from raftmon.monitor.raft import group_finder
+from raftmon.monitor.raft.codecs.by_names.clues import list_clues
+from raftmon.monitor.raft.codecs.by_names.names import Vocabulary
 from raftmon.monitor.raft.codecs.http2 import PREFACE
 from raftmon.monitor.raft.codecs.table import all_codecs
 from raftmon.monitor.raft.database.query import busiest_group, cluster_now
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.message_sink import MessageRecord
 from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.raft_wire import WireSettings
 from raftmon.systems import raft_by_names
 from tests.monitor.raft.codecs.test_grpc_calls import frame, grpc
 from tests.monitor.raft.wire import DATA
@@ -216,6 +219,46 @@ def test_groups_are_told_apart_from_their_first_message(tmp_path, clue, leaders,
     with contextlib.closing(open_store(network.path)) as wire:
         assert busiest_group(wire) == names[-1]
         assert {group for (group,) in wire.execute("SELECT grp FROM messages")} == set(names)
+
+
+@pytest.mark.parametrize("leaders", [(1, 2, 3), (1, 1, 1)])
+@pytest.mark.parametrize(
+    ("name_group", "clue", "names"),
+    [
+        (lambda group: {"range": {"id": group}}, "range.id", ["0", "1", "2"]),
+        (lambda group: {"group": {"name": f"g{group}"}}, "group.name", ["g0", "g1", "g2"]),
+        (lambda group: {"tenant": {"id": group, "node_id": 7}}, "tenant.id", ["0", "1", "2"]),
+        (lambda group: {"header": {"region": {"epoch": 9, "id": group}}}, "header.region.id", ["0", "1", "2"]),
+        (lambda group: {"range": ["users", group]}, "range", ["users.0", "users.1", "users.2"]),
+        (lambda group: {"tenant": [{"id": group}]}, "tenant", ["0", "1", "2"]),
+        (lambda group: {"shard": [1, group]}, "group", ["1.0", "1.1", "1.2"]),
+        (lambda group: {"range": group + 0.5}, "range", ["0.5", "1.5", "2.5"]),
+    ],
+)
+def test_the_id_of_a_group_may_have_any_type(tmp_path, name_group, clue, names, leaders):
+    network = Network(tmp_path, lambda _sender, _receiver, group, _call: {"fields": name_group(group)})
+    groups = play(network, leaders)
+    result, found = network.judge()
+    assert (result.valid, result.details["unchecked"]) == (Valid.YES, []), result.sentence
+    assert found == {name: f"n{group.leader}" for name, group in zip(names, groups, strict=True)}
+    assert f"groups: by field {clue}" in result.details["inferred"]
+
+
+@pytest.mark.parametrize(
+    ("body", "clues"),
+    [
+        ({"term": 1, "range": b"\xff\1"}, {"field range": "0xff01"}),
+        ({"term": 1, "tenant": {"id": b"abc"}}, {"field tenant.id": "abc"}),
+        ({"term": 1, "group_id": b"g1"}, {"field group_id": "g1", "field group": "g1"}),
+        ({"ShardVote": {"term": 1, "id": "n1", "range": {"id": 4}}}, {"field range.id": "4"}),
+        ({"term": 1, "leader": {"id": 2}, "range": {"leader": 2}}, {}),
+    ],
+)
+def test_bytes_are_clues_and_the_ids_of_nodes_are_not(body, clues):
+    vocabulary = Vocabulary(WireSettings())
+    leaves = vocabulary.list_fields(body, [])
+    content = vocabulary.flatten(leaves)
+    assert list_clues(leaves, content, vocabulary.assign("", content), vocabulary) == clues
 
 
 def test_a_violation_before_the_groups_are_known_is_kept_and_names_its_group(tmp_path):

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 import orjson
 
@@ -168,6 +168,14 @@ def find_side_kind(labels: Iterable[str]) -> str | None:
     return next((_SIDE_KINDS[name] for name in map(normalise, labels) if name in _SIDE_KINDS), None)
 
 
+class Leaf(NamedTuple):
+    """A field of a message at any depth. ``name`` is its usual name, which is mostly the end of its ``path``."""
+
+    name: str
+    path: FieldPath
+    value: Any
+
+
 @dataclass(slots=True)
 class RoleFields:
     """The fields of a message: ``values`` and ``names`` by role, and the values of ``unknown`` ones by name."""
@@ -269,13 +277,19 @@ class Vocabulary:
             if self.is_corrected(fields.names["reject"], rpc) or not isinstance(value, bool):
                 fields.unknown[fields.names.pop(role)] = fields.values.pop(role)
 
-    def flatten(self, content: Mapping[Any, Any], labels: list[str]) -> dict[str, Any]:
+    def list_fields(self, content: Mapping[Any, Any], labels: list[str]) -> list[Leaf]:
         """Return a message's fields with those of its envelopes. Names that may state its kind are added to labels.
 
-        ``{"Vote": {"term": 3}}`` becomes ``{"term": 3}``, with the label ``Vote``. A field has a path as its name, such
-        as ``prev.index``, if it is part of a position in the log, if the user gave that path, or if its name is taken.
+        ``{"Vote": {"term": 3}}`` has the field ``term``, and the label ``Vote``.
         """
-        leaves = list(self._walk(content, (), labels))
+        return list(self._walk(content, (), labels))
+
+    def flatten(self, leaves: Sequence[Leaf]) -> dict[str, Any]:
+        """Return the values of a message's fields by their names.
+
+        A field has a path as its name, such as ``prev.index``, if it is part of a position in the log, if the user gave
+        that path, or if its name is taken.
+        """
         if all(len(path) == 1 for _, path, _ in leaves):
             return {name: value for name, _, value in leaves}
 
@@ -324,13 +338,11 @@ class Vocabulary:
         ends = (".".join(path[start:]) for start in range(len(path) - 1))
         return next(filter(self.is_corrected, ends), None)
 
-    def _walk(
-        self, content: Mapping[Any, Any], parents: FieldPath, labels: list[str]
-    ) -> Iterator[tuple[str, FieldPath, Any]]:
-        """Yield the usual name, the path and the value of each field in an object."""
+    def _walk(self, content: Mapping[Any, Any], parents: FieldPath, labels: list[str]) -> Iterator[Leaf]:
+        """Yield each field in an object."""
         if is_ballot(content):
             leaves = list_leaves((*parents, "leader_id"), content["leader_id"])
-            yield from (("term", path, value) for path, value in leaves if path[-1] == "term")
+            yield from (Leaf("term", path, value) for path, value in leaves if path[-1] == "term")
             return
 
         has_term = self._has_role("", "term", content)
@@ -349,16 +361,16 @@ class Vocabulary:
 
             if value is None and (described or _LOG_ID.fullmatch(plain)):  # the position of an empty log
                 for rest in described or [("index",), ("term",)]:
-                    yield ".".join((name, *rest)), (*path, *rest), None
+                    yield Leaf(".".join((name, *rest)), (*path, *rest), None)
             elif value is None and not has_term and _find_usual_kind(name):
                 continue  # an envelope has a field for each kind, and only one is set
             elif not isinstance(nested, dict) or is_content or len(path) >= MAX_DEPTH:
-                yield name, path, value
+                yield Leaf(name, path, value)
                 if role == "type" and isinstance(value, str | int):
                     labels.append(str(value))
             elif (_POSITION.match(plain) and plain not in self._messages) or role == "leaderCommit":
                 for leaf, number in list_leaves((name,), nested):
-                    yield ".".join(leaf), (*parents, *leaf), number
+                    yield Leaf(".".join(leaf), (*parents, *leaf), number)
             elif role != IGNORE or not self.is_corrected(name):
                 if not is_ballot(nested):
                     labels.append(name)

@@ -8,13 +8,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from raftmon.monitor.raft.codecs.by_names import advice, doubts, names, outcomes
+from raftmon.monitor.raft.codecs.by_names.clues import list_clues
 from raftmon.monitor.raft.codecs.by_names.entries import EntryReader, encode_entry
 from raftmon.monitor.raft.codecs.by_names.log_ends import ReportedLogEnds
 from raftmon.monitor.raft.codecs.by_names.names import RESPONSE, VOTES, RoleFields, Vocabulary
 from raftmon.monitor.raft.codecs.by_names.numbering import Numbering
 from raftmon.monitor.raft.codecs.by_names.pairing import Candidates, Envelope, OpenRequests, PendingRequest
 from raftmon.monitor.raft.codecs.by_names.reporting import Reporter
-from raftmon.monitor.raft.group_finder import MAY_BE_GROUP, OWN_FIELD, GroupFinder
+from raftmon.monitor.raft.group_finder import OWN_FIELD, GroupFinder
 from raftmon.monitor.raft.inferences import PARTIAL_ACKS, Inferences, MessageType
 from raftmon.monitor.raft.message import APPEND_END, Entry
 from raftmon.setup.plugins.raft_wire import IGNORE, WireSettings
@@ -26,7 +27,6 @@ _MAY_BE_LOG_END = re.compile(r"(last|stored|durable|persisted|synced)+(log|entry
 _MAY_BE_NEXT_INDEX = re.compile(r"next(log|entry)?(index|idx)?")
 _REQUEST_ENDING = re.compile(r"(request|req|args)$")
 _RESPONSE_ENDING = re.compile(r"(response|resp|reply|result)$")
-_MAX_GROUP_NAME = 200
 _MAX_WORD = 40
 _OWN_ROLES = {"lastLogTerm", "prevLogTerm", "entries", "leaderCommit"}
 """The fields of requests that responses do not have."""
@@ -62,17 +62,6 @@ class _Message:
         """The name under which the user knows its type, or an empty text."""
         stated = self.common.values.get("type")
         return names.last_part(self.label or (self.wrapper or self.envelope.label if stated is None else str(stated)))
-
-
-def _list_clues(content: Mapping[str, Any], common: RoleFields, vocabulary: Vocabulary) -> dict[str, str]:
-    """Return the fields that may name the Raft group of a message, first those whose names suggest it."""
-    suggestive = [name for name in content if MAY_BE_GROUP.search(name)]
-    others = [name for name in common.unknown if vocabulary.role_of(names.APPEND, name) is None]
-    scalars = [name for name in (*suggestive, *others) if type(content[name]) in (int, str) and content[name]]
-    clues = {f"field {name}": str(content[name])[:_MAX_GROUP_NAME] for name in scalars}
-    if group := common.values.get("group"):
-        clues[OWN_FIELD] = str(group)
-    return clues
 
 
 class NamedReader:
@@ -152,7 +141,8 @@ class NamedReader:
     def _open(self, envelope: Envelope, body: dict[Any, Any]) -> _Message:
         """Remove a message's envelopes, and find its labels."""
         labels = [envelope.label] if envelope.label and not envelope.answers else []
-        content = self._vocabulary.flatten(body, labels)
+        leaves = self._vocabulary.list_fields(body, labels)
+        content = self._vocabulary.flatten(leaves)
         common = self._vocabulary.assign("", content)
         if "id" in body and body.keys() & {"method", "result"}:  # JSON-RPC
             common.values["requestId"] = body["id"]
@@ -164,7 +154,7 @@ class NamedReader:
         if stated in labels[1:] and not (envelope.label and not envelope.answers):
             labels.insert(0, str(stated))  # it counts before the names of nested objects
         wrapper = next((key for key in body if len(body) == 1 and key in labels and not names.is_envelope(key)), "")
-        envelope.clues.update(_list_clues(content, common, self._vocabulary))
+        envelope.clues.update(list_clues(leaves, content, common, self._vocabulary))
         label = self._vocabulary.choose_label(labels, stated)
         return _Message(envelope, content, common, labels, label, wrapper, envelope.clues)
 
@@ -190,7 +180,7 @@ class NamedReader:
         if not word or len(word) > _MAX_WORD or request is None or not isinstance(content, dict):
             return message
 
-        flat = self._vocabulary.flatten(content, [])
+        flat = self._vocabulary.flatten(self._vocabulary.list_fields(content, []))
         if self._vocabulary.assign(request.rpc + RESPONSE, flat).names.keys() & {"voteGranted", "success", "reject"}:
             return message
         is_outcome = self._vocabulary.find_outcome(word) is not None or word.lower() in outcomes.TRUTHS
