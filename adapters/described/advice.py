@@ -10,6 +10,8 @@ from raftmon.adapters.described import patterns
 from raftmon.adapters.described.client import ClientProtocol
 from raftmon.adapters.described.probes import Meaning, Probe, ProbeLog, Question, list_texts
 
+_LEAST_SAMPLES = 2
+
 
 class Draft:
     """A file with the lines that have been proposed so far. ``values`` are the keys of the real file.
@@ -21,15 +23,15 @@ class Draft:
         self._protocol = protocol
         self._values = values
         self._log = log
+        self._successes = log.list_successes()
 
     def propose_failed(self, writes: Sequence[Probe]) -> str:
         """Advise on these refusals of writes, which count as successes, as those of compare-and-sets may."""
         log = self._log
-        refused_keys = {probe.key for probe in writes}
-        swaps = [probe for probe in log.select(Question.CAS, Meaning.NO_ERROR) if probe.key in refused_keys]
-        refusals = [*writes, *swaps]
+        swaps = [probe for probe in log.select(Question.CAS, Meaning.NO_ERROR) if probe.node == writes[0].node]
+        refusals = [*writes, *(probe for probe in swaps if probe.time_s >= writes[0].time_s)]
 
-        served = list_texts([*log.list_successes(), *log.list_absent()])
+        served = list_texts([*self._successes, *log.select_by_form(log.list_absent())])
         candidates = list(patterns.find_patterns(list_texts(refusals), served))
         if "failed" not in self._values:
             # The default pattern stays, or the errors that it matches would acknowledge.
@@ -41,7 +43,7 @@ class Draft:
 
     def propose_missing(self) -> str:
         """Advise on the responses to reads of missing keys, which match no pattern."""
-        absent = self._log.list_absent()
+        absent = self._log.select_by_form(self._log.list_absent())
         if line := self._propose_outcome(Meaning.MISSING, absent, self._log.list_values()):
             is_vague = patterns.VAGUE_FAILURE.search(absent[0].response.text)
             return f"{line}, unless a read that fails gets this response too" if is_vague else line
@@ -55,13 +57,16 @@ class Draft:
                 )
         return "set missing to a pattern that matches only this response"
 
-    def propose_mismatch(self, mismatches: Sequence[Probe]) -> str:
+    def propose_mismatch(self) -> str:
         """Advise on the responses to compare-and-sets with a wrong expected value, which count as successes."""
-        line = self._propose_outcome(Meaning.MISMATCH, mismatches, self._log.list_swaps())
+        usual = self._log.select_by_form(self._log.select(Question.CAS_MISMATCH, Meaning.NO_ERROR))
+        line = self._propose_outcome(Meaning.MISMATCH, usual, self._log.list_swaps())
         return line or "set mismatch to a pattern that matches only this response"
 
     def _propose_outcome(self, meaning: Meaning, wanted: Sequence[Probe], successes: Sequence[Probe]) -> str:
         """Return the line for a pattern that makes an outcome certain, and so must match no failure, if any."""
+        if len(wanted) < _LEAST_SAMPLES:
+            return ""
         unserved = [
             probe
             for probe in self._log.probes
@@ -82,24 +87,25 @@ class Draft:
             compiled = {**self._protocol.patterns, key: re.compile(pattern, re.DOTALL)}
             proposed = replace(self._protocol, patterns=compiled)
             has_effect = all(probe.classify(proposed) is meaning for probe in wanted)
-            if has_effect and all(self._is_harmless(probe, proposed) for probe in self._log.probes):
+            if has_effect and all(self._is_harmless(probe, proposed, wanted) for probe in self._log.probes):
                 self._protocol = proposed
                 return f"{'change the line to' if key in self._values else 'add'} {patterns.format_line(key, pattern)}"
         return ""
 
-    def _is_harmless(self, probe: Probe, proposed: ClientProtocol) -> bool:
+    def _is_harmless(self, probe: Probe, proposed: ClientProtocol, wanted: Sequence[Probe]) -> bool:
         """Whether a response keeps its meaning, or gets one that agrees with what is known of its request."""
-        log = self._log
         meaning = probe.classify(proposed)
         if meaning is probe.classify(self._protocol):
             return True
         if meaning is Meaning.MISSING:
-            return self._may_be_missing(probe) and probe.resembles(log.list_absent())
+            return self._may_be_missing(probe) and probe.resembles(wanted)
         if meaning is Meaning.MISMATCH:
-            return probe.request is Question.CAS_MISMATCH
+            return (probe.request is Question.CAS_MISMATCH or not probe.has_value) and probe.resembles(wanted)
         if meaning in (Meaning.FAILED, Meaning.UNMATCHED):
-            return probe not in [*log.list_successes(), *log.select(Question.OVERWRITE, Meaning.ACKNOWLEDGED)]
+            return probe not in self._successes
         return False
 
     def _may_be_missing(self, read: Probe) -> bool:
-        return not read.has_value or self._protocol.has_local_reads
+        # A key is read only after its write was acknowledged, but that write may be found in the log later.
+        has_value = read.has_value or read.key in self._log.stored_keys
+        return not has_value or self._protocol.has_local_reads

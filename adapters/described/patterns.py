@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 
 from raftmon.adapters.clients.leader_search import PROBE_KEY
@@ -20,6 +21,7 @@ _VALUE = r'"[^"]*"|[\w.+-]+|\{\}|\[\]'
 _PAIR = re.compile(rf'(?P<name>"[\w-]+": ?)(?P<value>{_VALUE})')
 _SUCCESS = re.compile(r'(?i)"(\w+_)?(ok|success(ful)?|succeeded)"')
 _STATUS_NAME = re.compile(r'(?i)(status|code|result|outcome|"ok|success)": ?$')
+_WITH_DIGIT = re.compile(r"\w*\d\w*")
 _WORDS = re.compile(r"[A-Za-z][A-Za-z_ -]*[A-Za-z]|\d+")
 _SPECIAL = re.compile(r"[\\.^$*+?()\[\]{}|]")
 _LONGEST_PATTERN = 80
@@ -40,6 +42,12 @@ def resembles(text: str, samples: Sequence[str]) -> bool:
     alike = [sample for sample in map(_split, samples) if len(sample) == len(tokens)]
     columns = (set(column) for column in zip(*alike, strict=True))
     return bool(alike) and all(len(seen) > 1 or token in seen for token, seen in zip(tokens, columns, strict=True))
+
+
+def read_form(text: str) -> tuple[str, ...]:
+    """Return what two responses with the same meaning have in common: their status and words, but no other number."""
+    status, _, body = text.partition(" ")
+    return status, *_split(_WITH_DIGIT.sub("_", _OWN_DATA.sub("_", body)))
 
 
 def _escape(text: str) -> str:
@@ -100,13 +108,25 @@ def find_status_name(writes: Sequence[str], others: Sequence[str]) -> str:
     for pair in _PAIR.finditer(writes[0] if writes else ""):
         name = pair["name"]
         values = _list_values(name, writes)
-        # An index or a key changes from write to write.
-        if len(values) > max(1, len(writes) // 2) or not all(name in text for text in writes):
+        # An index or a key changes from write to write. A status may have a second value, of a write that failed.
+        if len(values) > max(2, len(writes) // 2) or not all(name in text for text in writes):
             continue
-        differs = any(value not in values for value in _list_values(name, others))
-        if _SUCCESS.fullmatch(pair["value"]) or (differs and _STATUS_NAME.search(name)):
+        best = find_best_status(name, writes)
+        differs = any(read_status(name, text) not in (best, "") for text in others)
+        if _SUCCESS.fullmatch(best) or (differs and _STATUS_NAME.search(name)):
             return name
     return ""
+
+
+def read_status(name: str, text: str) -> str:
+    """Return the value of a field in a response, or an empty text. The check's own keys and values all count as one."""
+    return _OWN_DATA.sub("_", next(iter(_list_values(name, [text])), ""))
+
+
+def find_best_status(name: str, texts: Sequence[str]) -> str:
+    """Return the value of a field that most likely means success: one such as "OK", or else the most frequent one."""
+    counts = Counter(read_status(name, text) for text in texts)
+    return max(counts, key=lambda value: (bool(_SUCCESS.fullmatch(value)), counts[value]), default="")
 
 
 def _list_values(name: str, texts: Sequence[str]) -> list[str]:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from raftmon.adapters.clients.leader_search import PROBE_VALUE
 from raftmon.adapters.described import patterns
 from raftmon.adapters.described.client import ClientProtocol
+from raftmon.adapters.described.samples import select_usual
 from raftmon.adapters.described.transports import ServerResponse
 from raftmon.adapters.file_check import ResponseRow
 from raftmon.setup.util.marked_values import find_marked, mark_value
@@ -22,6 +23,7 @@ class Question(enum.StrEnum):
 
     PUT = "put"
     OVERWRITE = "put of another value"
+    REPEAT = "put of the same value"
     GET = "get"
     GET_MISSING = "get of a missing key"
     CAS = "cas"
@@ -35,7 +37,7 @@ class Question(enum.StrEnum):
     @property
     def number(self) -> int:
         """The value that it writes, and that a cas expects."""
-        return PROBE_VALUE + 1 if self in (Question.OVERWRITE, Question.CAS_MISMATCH) else PROBE_VALUE
+        return PROBE_VALUE + 1 if self in (Question.OVERWRITE, Question.REPEAT, Question.CAS_MISMATCH) else PROBE_VALUE
 
 
 class Meaning(enum.StrEnum):
@@ -91,6 +93,10 @@ class Probe:
         """Whether the response has the form of the others."""
         return patterns.resembles(self.response.text, list_texts(others))
 
+    def read_status(self, name: str) -> str:
+        """Return the value of the field that states the outcome, or an empty text."""
+        return patterns.read_status(name, self.response.text)
+
     def to_row(self) -> ResponseRow:
         """Return its row in a table."""
         short = self.response.text.replace(mark_value(self.key, PROBE_VALUE), "<value>")[:_SHOWN_CHARACTERS]
@@ -127,22 +133,63 @@ class ProbeLog:
         return [probe for probe in self.probes if probe.meaning is Meaning.VALUE]
 
     def list_swaps(self) -> list[Probe]:
-        """Return the compare-and-sets that expected the right value, and got no error."""
-        return [probe for probe in self.select(Question.CAS, Meaning.NO_ERROR) if probe.has_value]
+        """Return the compare-and-sets that expected the right value, and succeeded."""
+        return [probe for probe in self.list_served_writes() if probe.request is Question.CAS]
+
+    def _list_writes_by_kind(self) -> list[list[Probe]]:
+        """Return the writes that had to succeed, and got no error. Each kind may have its own status."""
+        swaps = [probe for probe in self.select(Question.CAS, Meaning.NO_ERROR) if probe.has_value]
+        overwrites = (self.select(kind, Meaning.ACKNOWLEDGED) for kind in (Question.OVERWRITE, Question.REPEAT))
+        return [self.list_stored(), swaps, *overwrites]
+
+    def list_served_writes(self) -> list[Probe]:
+        """Return those writes, without the ones whose status shows that they failed."""
+        kinds = self._list_writes_by_kind()
+        name = self.find_status_name(list(itertools.chain(*kinds)))
+        best = patterns.find_best_status(name, list_texts(self.list_stored()))
+
+        served = []
+        for writes in kinds:
+            usual = select_usual(writes, lambda probe: probe.read_status(name))
+            served += [probe for probe in writes if probe.read_status(name) == best or probe in usual]
+        return served
 
     def list_successes(self) -> list[Probe]:
-        """Return the first writes, reads and compare-and-sets that have certainly succeeded."""
-        return [*self.list_stored(), *self.list_values(), *self.list_swaps()]
+        """Return the writes, reads and compare-and-sets that have certainly succeeded."""
+        return [*self.list_served_writes(), *self.list_values()]
 
     def list_absent(self) -> list[Probe]:
-        """Return the reads of missing keys that directly follow a node's read of a value, and that were served."""
-        return [
-            later
-            for earlier, later in itertools.pairwise(self.probes)
-            if earlier.meaning is Meaning.VALUE
-            and (earlier.node, Question.GET_MISSING) == (later.node, later.request)
-            and later.meaning not in (Meaning.NOT_LEADER, Meaning.SILENT)
+        """Return the reads of missing keys between two reads of a value on the same node.
+
+        Once the file understands one of them, the others are failures.
+        """
+        between = [
+            probe
+            for earlier, probe, later in zip(self.probes, self.probes[1:], self.probes[2:], strict=False)
+            if probe.request is Question.GET_MISSING
+            and probe.meaning not in (Meaning.NOT_LEADER, Meaning.SILENT)
+            and all((other.node, other.meaning) == (probe.node, Meaning.VALUE) for other in (earlier, later))
         ]
+        return [probe for probe in between if probe.meaning is Meaning.MISSING] or between
+
+    def select_by_status(self, probes: Sequence[Probe]) -> list[Probe]:
+        """Return the responses to one kind of request that have its usual status."""
+        name = self.find_status_name(probes)
+        return select_usual(probes, lambda probe: probe.read_status(name))
+
+    def select_by_form(self, probes: Sequence[Probe]) -> list[Probe]:
+        """Return the responses to one kind of request that have its usual status and words."""
+        name = self.find_status_name(probes)
+        return select_usual(probes, lambda probe: (probe.read_status(name), patterns.read_form(probe.response.text)))
+
+    def has_mixed_statuses(self) -> bool:
+        """Whether the writes, the missing keys or the mismatches had several statuses. One may be a failure."""
+        writes = list(itertools.chain(*self._list_writes_by_kind()))
+        for probes in (writes, self.list_absent(), self.select(Question.CAS_MISMATCH, Meaning.MISMATCH)):
+            name = self.find_status_name(probes)
+            if len({probe.read_status(name) for probe in probes}) > 1:
+                return True
+        return False
 
     def find_streak(self, node: str, requests: Sequence[Question], holds: Callable[[Probe], bool]) -> list[Probe]:
         """Return a node's latest probes of these requests, as far back as a condition holds."""
@@ -155,7 +202,4 @@ class ProbeLog:
 
     def match_other_status(self, name: str, served: Sequence[Probe] = ()) -> str:
         """Return a pattern for every value of this field, except those of successful writes and of ``served``."""
-        overwrites = self.select(Question.OVERWRITE, Meaning.ACKNOWLEDGED)
-        return patterns.match_other_values(
-            name, list_texts([*self.list_stored(), *self.list_swaps(), *overwrites, *served])
-        )
+        return patterns.match_other_values(name, list_texts([*self.list_served_writes(), *served]))

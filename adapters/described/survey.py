@@ -2,6 +2,8 @@
 
 A write that is in no entry is a mistake of the file only if its response differs from the leader's. Otherwise the
 server has lost it, and the run will show that.
+
+Any request may fail for a moment, and nothing may be learned from its response (``samples.py``).
 """
 
 from __future__ import annotations
@@ -9,7 +11,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
@@ -31,8 +33,12 @@ _LEAST_S = 2.0
 _LEAST_ERROR_S = 8.0
 """How long a node must keep giving an error, or any response if no write is known to be stored. It may be starting."""
 _MOST_IDLE_ROUNDS = 3
+_SAMPLING_ROUNDS = 4
+"""How many rounds a ready cluster gets if a response may be that of a failed request."""
+_OVERWRITES = (Question.OVERWRITE, Question.REPEAT)
 _READS = (Question.GET, Question.GET_MISSING)
 _NARROW_MISSING = "if that is a refusal, missing must not match it. Otherwise the server has lost the value"
+_Send = Callable[[Question, str], Meaning]
 
 
 class Survey:
@@ -54,19 +60,21 @@ class Survey:
         self._numbers = itertools.count(1)
         self._log = ProbeLog()
         self._idle_rounds = 0
-        self._serving_nodes: set[str] = set()
+        self._ready_rounds = 0
 
     def run_round(self, nodes: Sequence[Host], *, are_ready: bool) -> FileReport:
         """See ``FileChecker``."""
-        for node in nodes:
-            self._read_while_quiet(node)
         pending_keys = [probe.key for probe in self._log.list_lost()][-_WRITES_PER_ROUND * len(nodes) :]
         readable_keys = [probe.key for probe in self._log.select(Question.GET, Meaning.VALUE)]
         if are_ready:
             readable_keys.append(PROBE_KEY)
-        ask = partial(self._probe, pending_keys=pending_keys, readable_keys=readable_keys)
+        write = partial(self._probe_writes, pending_keys=pending_keys, readable_keys=readable_keys)
+        read = partial(self._probe_reads, readable_keys=readable_keys)
         with ThreadPoolExecutor(max(1, len(nodes))) as pool:
-            latest = [probe for probes in pool.map(ask, nodes) for probe in probes]
+            writes = list(pool.map(write, nodes))
+            # A leader may refuse reads while a write is uncommitted, so these wait for the writes of all nodes.
+            reads = list(pool.map(read, nodes, writes))
+        latest = [probe for probes in (*writes, *reads) for probe in probes]
         self._log.probes += latest
         view = self._read_log()
         self._log.stored_keys.update(view.keys)
@@ -74,7 +82,7 @@ class Survey:
         outranked = self._find_outranked()
         for probe in self._log.probes:
             probe.meaning = probe.classify(replace(self._protocol, outranked=outranked))
-        shown = {(probe.node, probe.request): probe for probe in latest if probe.request is not Question.OVERWRITE}
+        shown = {(probe.node, probe.request): probe for probe in latest if probe.request not in _OVERWRITES}
         rows = [probe.to_row() for probe in shown.values()]
 
         names = [node.name for node in nodes]
@@ -87,11 +95,12 @@ class Survey:
                 return FileReport(rows, mistake=self._describe_mistake(streak, rows))
 
         self._idle_rounds += are_ready and bool(self._log.list_lost())
+        self._ready_rounds += are_ready
         other_status, unseen_status = self._infer_status()
         return FileReport(
             rows,
             warning=self._describe_missing(names),
-            is_settled=not suspects and not self._awaits_leader(),
+            is_settled=not (suspects or self._awaits_leader() or self._needs_samples()),
             other_status=other_status,
             outranked=outranked,
             unseen_status=unseen_status,
@@ -105,23 +114,18 @@ class Survey:
             return self._idle_rounds < _MOST_IDLE_ROUNDS
         return any(probe.meaning is Meaning.NOT_LEADER for probe in self._log.probes)
 
-    def _read_while_quiet(self, node: Host) -> None:
-        """Repeat a node's failed read while the check writes nothing. A leader may refuse reads until it commits."""
-        stored = self._log.list_stored()
-        if not stored or not self._find_failed_reads(node.name):
-            return
-        with contextlib.closing(self._connect(node)) as client, contextlib.suppress(Definite, Indefinite):
-            response = client.send_directly("get", stored[0].key)
-            probe = Probe(node.name, Question.GET, stored[0].key, Meaning.UNMATCHED, response, self._clock_s())
-            if probe.classify(self._protocol) is Meaning.VALUE:
-                self._serving_nodes.add(node.name)
+    def _needs_samples(self) -> bool:
+        """Whether more responses are needed to tell the usual ones from failures."""
+        log = self._log
+        if self._ready_rounds >= _SAMPLING_ROUNDS or not log.list_values():
+            return False
+        lacks_missing = not any(probe.meaning is Meaning.MISSING for probe in log.list_absent())
+        lacks_mismatch = "cas" in self._values and len(log.select(Question.CAS_MISMATCH, *Meaning)) < _WRITES_PER_ROUND
+        return lacks_missing or lacks_mismatch or log.has_mixed_statuses()
 
-    def _probe(self, node: Host, pending_keys: Sequence[str], readable_keys: Sequence[str]) -> list[Probe]:
-        """Send one round's requests to a node, until one gets no response.
-
-        ``pending_keys`` are those of writes that have not been found yet. Reads have returned the ``readable_keys``.
-        """
-        probes: list[Probe] = []
+    @contextlib.contextmanager
+    def _ask(self, node: Host, probes: list[Probe], readable_keys: Sequence[str]) -> Iterator[_Send]:
+        """Yield a function that sends a request and adds it to ``probes``. One without a response ends the block."""
         stored_keys = self._log.stored_keys
 
         def send(request: Question, key: str) -> Meaning:
@@ -139,23 +143,47 @@ class Survey:
             return probe.meaning
 
         with contextlib.closing(self._connect(node)) as client, contextlib.suppress(Definite, Indefinite):
+            yield send
+
+    def _probe_writes(self, node: Host, pending_keys: Sequence[str], readable_keys: Sequence[str]) -> list[Probe]:
+        """Send one round's writes to a node, and read each new key.
+
+        ``pending_keys`` are those of writes that have not been found yet. Reads have returned the ``readable_keys``.
+        """
+        probes: list[Probe] = []
+        stored_keys = self._log.stored_keys
+        with self._ask(node, probes, readable_keys) as send:
             for key in pending_keys:
                 send(Question.GET, key)
             del probes[:]
             for _ in range(_WRITES_PER_ROUND):
                 key = f"{KEY_PREFIX}{next(self._numbers)}"
-                is_acknowledged = send(Question.PUT, key) is Meaning.ACKNOWLEDGED
-                if not is_acknowledged or send(Question.GET, key) is not Meaning.VALUE:
-                    # The node may lag, but should have an older write.
-                    send(Question.GET, readable_keys[0] if readable_keys else PROBE_KEY)
-                send(Question.GET_MISSING, f"{KEY_PREFIX}none")
-                if "cas" in self._values:
+                if send(Question.PUT, key) is Meaning.ACKNOWLEDGED:
+                    send(Question.GET, key)
+                if "cas" in self._values and key in stored_keys:
                     send(Question.CAS, key)
-                    if key in stored_keys:
-                        send(Question.CAS_MISMATCH, key)
+                    send(Question.CAS_MISMATCH, key)
+                elif "cas" in self._values:  # its entry must not make the write look stored
+                    send(Question.CAS, f"{KEY_PREFIX}unwritten")
             if key in stored_keys:
-                for _ in range(2):  # a server may say "updated" and "unchanged" where it said "created"
-                    send(Question.OVERWRITE, key)
+                for request in _OVERWRITES:  # a server may say "updated" and "unchanged" where it said "created"
+                    send(request, key)
+        return probes
+
+    def _probe_reads(self, node: Host, writes: Sequence[Probe], readable_keys: Sequence[str]) -> list[Probe]:
+        """Read a stored key and a missing key in turn, unless the node has left one of its ``writes`` unanswered."""
+        probes: list[Probe] = []
+        if any(probe.meaning is Meaning.SILENT for probe in writes):
+            return probes
+
+        # The node may lag, but should have an older write.
+        own_keys = [probe.key for probe in writes if probe.meaning is Meaning.VALUE]
+        key = next(itertools.chain(own_keys, readable_keys), PROBE_KEY)
+        with self._ask(node, probes, readable_keys) as send:
+            send(Question.GET, key)
+            for _ in range(_WRITES_PER_ROUND):
+                send(Question.GET_MISSING, f"{KEY_PREFIX}none")
+                send(Question.GET, key)
         return probes
 
     def _has_stalled(self, since_s: float) -> bool:
@@ -167,10 +195,12 @@ class Survey:
 
     def _list_true_responses(self) -> dict[str, list[Probe]]:
         """Return the responses that rightly match ``missing`` and ``mismatch``, by the name of the pattern."""
-        return {
+        matching = {
             "missing": [probe for probe in self._log.list_absent() if probe.meaning is Meaning.MISSING],
             "mismatch": self._log.select(Question.CAS_MISMATCH, Meaning.MISMATCH),
         }
+        # A pattern may match the fields that a failure has too.
+        return {name: self._log.select_by_status(probes) or probes for name, probes in matching.items()}
 
     def _find_outranked(self) -> tuple[str, ...]:
         """Return ``FileReport.outranked``: the patterns whose true responses do not match ``failed``."""
@@ -221,6 +251,8 @@ class Survey:
 
     def _find_false_swaps(self, node: str) -> list[Probe]:
         """Return compare-and-sets that had to fail and count as successes, although a success looks different."""
+        if self._log.select(Question.CAS_MISMATCH, Meaning.MISMATCH):
+            return []  # the file knows a mismatch, so the others are failures
         usual = self._log.list_swaps()
         # With a status that refusals have shown, such a cas has an unknown outcome. Otherwise the line is advised.
         has_refusals = any(self._protocol.is_success(probe.response) for probe in self._list_refusals())
@@ -242,11 +274,11 @@ class Survey:
         return [probe for probe in streak if probe.has_value]
 
     def _find_failed_reads(self, node: str) -> list[Probe]:
-        """Return reads that have failed, unless the file or a read between the rounds shows that they may."""
+        """Return reads that have failed, unless the file or an earlier value from that node shows that they may."""
         meanings = [Meaning.UNMATCHED, Meaning.FAILED]
         if "failed" in self._values and self._log.list_values():
             meanings.remove(Meaning.FAILED)
-        if node in self._serving_nodes:
+        if any(probe.node == node for probe in self._log.list_values()):
             return []
         return self._log.find_streak(node, _READS, lambda probe: probe.meaning in meanings)
 
@@ -285,10 +317,8 @@ class Survey:
             shown.update(_READS)
         elif streak[-1].meaning is Meaning.MISSING:
             shown.update(_READS)
-        if mismatches := [
-            probe for node in sorted({row.node for row in rows}) for probe in self._find_false_swaps(node)
-        ]:
-            advice.append(draft.propose_mismatch(mismatches))
+        if any(self._find_false_swaps(row.node) for row in rows):
+            advice.append(draft.propose_mismatch())
             shown.update((Question.CAS, Question.CAS_MISMATCH))
 
         compared = [row for row in rows if row.request in shown]
@@ -327,4 +357,5 @@ class Survey:
         if is_understood or len(absent) < _WRITES_PER_ROUND:
             return ""
         advice = Draft(self._protocol, self._values, self._log).propose_missing()
-        return f"reads of missing keys fail, because no pattern matches {absent[-1].to_row().text!r}: {advice}"
+        quoted = (self._log.select_by_form(absent) or absent)[-1].to_row().text
+        return f"reads of missing keys fail, because no pattern matches {quoted!r}: {advice}"

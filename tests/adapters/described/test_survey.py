@@ -3,7 +3,7 @@
 import itertools
 import json
 import re
-import threading
+from collections import Counter
 from types import SimpleNamespace
 
 import pytest
@@ -271,9 +271,14 @@ def refuse_reads(refusal, refuses):
 
 
 @pytest.mark.parametrize("refusal", BUSY_READS)
-def test_reads_that_fail_only_during_the_writes_of_the_check_are_no_mistake(tmp_path, refusal):
-    # Only the requests of a round, whose writes are in flight, come from other threads.
-    servers = refuse_reads(refusal, lambda *_: threading.current_thread() is not threading.main_thread())
+def test_a_node_that_has_returned_a_value_may_fail_its_other_reads(tmp_path, refusal):
+    reads = Counter()
+
+    def refuses(node, _key):
+        reads[node] += 1
+        return reads[node] != 3
+
+    servers = refuse_reads(refusal, refuses)
 
     report = check(tmp_path, servers)
 
