@@ -5,10 +5,10 @@ from types import SimpleNamespace
 from raftmon.driver.analysis.account.record import RaftAccount, TermStart
 from raftmon.driver.analysis.faults import ActedFault
 from raftmon.driver.analysis.results.results import RunFacts
-from raftmon.driver.analysis.results.statistics import operation_table, outages, with_terms
+from raftmon.driver.analysis.results.statistics import measure_latency, operation_table, outages, with_terms
 from raftmon.driver.analysis.results.verdict import fault_windows
 from raftmon.driver.histories.history import History
-from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
 from tests.driver.analysis.results.test_outages import list_outages
 
 MS = 1_000_000
@@ -35,6 +35,14 @@ def test_operations_are_counted_by_kind_and_outcome():
     table = operation_table(history)
     assert {name: table["read"][name] for name in ("ok", "fail", "info")} == {"ok": 1, "fail": 1, "info": 1}
     assert table["read"]["latency_ms"]["max"] == 10.0
+
+
+def test_counts_and_latencies_leave_out_the_final_reads_but_not_the_calls_of_a_test():
+    workload = [Operation(process, "write", "x", 1, 0, 50 * MS, Outcome.OK) for process in (0, LAST_READS.stop)]
+    final_reads = [Operation(process, "read", "x", 1, 60 * MS, 61 * MS, Outcome.OK) for process in LAST_READS[:9]]
+    history = History([*workload, *final_reads])
+    assert {name: row["ok"] for name, row in operation_table(history).items()} == {"write": 2}
+    assert measure_latency(history) == {"p50": 50, "p99": 50, "max": 50}
 
 
 def test_compare_and_sets_that_lost_a_race_are_counted():
