@@ -1,4 +1,8 @@
-"""Finds periods in which no client was served. A success is an answer, and so is a refused compare-and-set."""
+"""Finds periods in which no client was served.
+
+A success is an answer, and so is a refused compare-and-set. But a node without a leader may still refuse from its own
+copy, so such an answer ends no outage if that node fails its next request.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +20,7 @@ OUTAGE_MS = 500.0
 """The shortest time without an answer that counts as an outage."""
 _PROMPT_SHARE = 0.9  # of the timeout. A later error may only report that
 _ERROR_LENGTH = 200
+_NEXT_REQUEST_NS = 2_000_000_000  # a failure that comes later after a refusal is another outage
 _ROUNDING_NS = 100_000  # of the times of an outage
 SESSIONS = ("watch", "observe")
 """Functions that end by the client's clock, and succeed even if the server sends nothing."""
@@ -38,9 +43,42 @@ def find_answered(columns: Columns) -> NDArray[np.bool_]:
     return answered
 
 
+def find_served(columns: Columns) -> NDArray[np.bool_]:
+    """Return for each operation whether its answer shows that its node served clients."""
+    is_served = find_answered(columns)
+    is_prompt = is_served & (columns.return_ns < columns.call_ns + round(OUTAGE_MS * 1e6))
+    is_refusal = is_prompt & (columns.outcome != OUTCOME_OK)
+    if not is_refusal.any():
+        return is_served
+
+    asked = _number_asked_nodes(columns)
+    is_other = ~is_refusal & ~columns.are_of(SESSIONS)
+    for node in np.unique(asked[is_refusal]):
+        others = np.flatnonzero(is_other & (asked == node))
+        others = others[np.argsort(columns.call_ns[others])]
+        refusals = np.flatnonzero(is_refusal & (asked == node))
+        following = columns.call_ns[others].searchsorted(columns.call_ns[refusals])
+        has_next = following < len(others)
+        refusals = refusals[has_next]
+        next_rows = others[following[has_next]]
+        is_soon = columns.call_ns[next_rows] - columns.return_ns[refusals] < _NEXT_REQUEST_NS
+        is_served[refusals[is_soon & ~is_prompt[next_rows]]] = False
+    return is_served
+
+
+def _number_asked_nodes(columns: Columns) -> Integers:
+    """Return for each operation the node that its client asked first, as that node's first index in ``places``."""
+    nodes = [node for node, _ in columns.places]
+    asked: Integers = np.array([nodes.index(node) for node in nodes], np.int64)[columns.place]
+    for row, fields in columns.rare.items():
+        if (node := (fields.get("extra") or {}).get("asked")) and node in nodes:
+            asked[row] = nodes.index(node)
+    return asked
+
+
 def answer_times(history: History) -> Integers:
-    """Return when each answered operation returned (CLOCK_MONOTONIC), unordered."""
-    returns_ns: Integers = history.columns.return_ns[find_answered(history.columns)]
+    """Return when each answer came that ends an outage (CLOCK_MONOTONIC), unordered."""
+    returns_ns: Integers = history.columns.return_ns[find_served(history.columns)]
     return returns_ns
 
 
@@ -84,6 +122,7 @@ class Requests(NamedTuple):
     call_ns: Integers
     until_ns: Integers  # the response, or else the client's timeout
     is_answered: NDArray[np.bool_]
+    is_served: NDArray[np.bool_]  # see ``find_served``
     is_failed_cas: NDArray[np.bool_]
     asked: Integers  # a number for each node, or -1 for all
     rows: Integers  # in ``columns``, or -1 for the wait of a program
@@ -120,7 +159,7 @@ class Requests(NamedTuple):
 
     def find_outages(self, zero_ns: int, least_ms: float) -> Iterator[Outage]:
         """Yield the outages. A call that was open at the last answer says nothing about the time after it."""
-        answers = np.flatnonzero(self.is_answered & (self.until_ns >= zero_ns) & (self.until_ns <= self.end_ns))
+        answers = np.flatnonzero(self.is_served & (self.until_ns >= zero_ns) & (self.until_ns <= self.end_ns))
         answers = answers[np.argsort(self.until_ns[answers])]
         edges_ns = np.concatenate(([zero_ns], self.until_ns[answers], [self.end_ns]))
         node_count = len(np.unique(self.asked))
@@ -185,23 +224,20 @@ def read_requests(
     """
     columns = history.columns
     nodes = [node for node, _ in columns.places]
-    asked = np.array([nodes.index(node) for node in nodes], np.int64)[columns.place]
-    for row, fields in columns.rare.items():
-        if (node := (fields.get("extra") or {}).get("asked")) and node in nodes:
-            asked[row] = nodes.index(node)
+    asked = _number_asked_nodes(columns)
 
     has_returned = columns.return_ns != NEVER
     until_ns = np.where(has_returned, columns.return_ns, columns.call_ns + timeout_ns)
     is_failed_cas = columns.are_of(["cas"]) & (columns.outcome == OUTCOME_FAIL)
-    table = np.column_stack(
-        (columns.call_ns, until_ns, find_answered(columns), is_failed_cas, np.arange(len(asked)), asked)
-    )
+    outcomes = find_answered(columns), find_served(columns), is_failed_cas
+    table = np.column_stack((columns.call_ns, until_ns, *outcomes, np.arange(len(asked)), asked))
     table = table[~columns.are_of(SESSIONS)]
     for start_ns, stop_ns, at_least in waits:  # another host may have got a last answer after this one began to wait
         answers_ns = answer_times(history)
         since_ns = answers_ns[answers_ns < stop_ns].max(initial=start_ns)
         is_prolonged = np.any((table[:, 0] < stop_ns + OUTAGE_MS * 1e6) & (table[:, 1] > stop_ns))  # by a request
-        table = np.vstack((table, [since_ns, stop_ns, not (at_least or is_prolonged), False, -1, -1]))
+        has_ended = not (at_least or is_prolonged)
+        table = np.vstack((table, [since_ns, stop_ns, has_ended, has_ended, False, -1, -1]))
     table = table[np.argsort(table[:, 0], kind="stable")]
     if end_ns is None:
         end_ns = int(np.where(has_returned, columns.return_ns, columns.call_ns).max(initial=0))
@@ -209,6 +245,6 @@ def read_requests(
 
     for node in (None, *sort_numerically(set(filter(None, nodes)))):
         own = table[table[:, -1] == nodes.index(node)] if node else table
-        call_ns, until_ns, answered, failed_cas, rows, asked = own.T
-        flags = answered > 0, failed_cas > 0
+        call_ns, until_ns, answered, served, failed_cas, rows, asked = own.T
+        flags = answered > 0, served > 0, failed_cas > 0
         yield Requests(node, end_ns, call_ns.copy(), until_ns, *flags, asked, rows, columns, timeout_ns)

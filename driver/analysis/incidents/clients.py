@@ -113,7 +113,7 @@ def find_refused_writes(requests: Requests, zero_ns: int) -> Iterator[tuple[Outa
     )
     rows = requests.rows[positions]
     is_write, is_ok = columns.are_of(STORING)[rows], columns.outcome[rows] == OUTCOME_OK
-    is_failed = is_write & ~requests.is_answered[positions] & ~requests.is_failed_cas[positions]
+    is_failed = is_write & ~requests.is_answered[positions]
     if is_failed.sum() < _LEAST_REFUSALS:
         return
     for each in np.flatnonzero(columns.are_of(["txn"])[rows] & is_ok).tolist():
@@ -126,7 +126,7 @@ def find_refused_writes(requests: Requests, zero_ns: int) -> Iterator[tuple[Outa
         refused = _select_refusals(requests, positions[between], is_write[between], is_failed[between])
         if len(refused) < max(_LEAST_REFUSALS, failures[gap] / 2):
             continue
-        if not requests.is_answered[refused[0] : refused[-1]].any():
+        if not requests.is_served[refused[0] : refused[-1]].any():
             continue  # an outage tells that
         begin, end = _cite_error(requests, refused[0]), _cite_error(requests, refused[-1])
         at_least = between.stop == len(rows)

@@ -8,6 +8,7 @@ from raftmon.driver.analysis.report.timeline import _bin_operations
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.histories.outages import answer_times
 from raftmon.driver.scenarios.experiments.published import successes
 from tests.driver.analysis.results.test_outages import list_outages
 
@@ -48,3 +49,38 @@ def test_watches_that_end_by_the_clients_clock_neither_end_an_outage_nor_make_on
     facts = RunFacts(began_ns=0, ended_ns=10 * STEP_NS)
     assert list_outages(History([waiting, *watches]), {}, facts) == [{"start_s": 0, "ms": 1800, "at_least": False}]
     assert list_outages(History(watches), {}, facts) == []
+
+
+def play(letters):
+    """Return a history with a call to n1 every 200 ms: ``w`` succeeds, ``c`` finds another value, ``e`` fails."""
+    kinds = {
+        "w": ("write", Outcome.OK, {}),
+        "c": ("cas", Outcome.FAIL, {"extra": {"conflict": True}}),
+        "e": ("write", Outcome.FAIL, {"error": "no leader"}),
+    }
+    rows = []
+    for step, letter in enumerate(letters):
+        f, outcome, fields = kinds[letter]
+        call_ns = step * STEP_NS
+        rows.append(Operation(step, f, "k", [0, 1], call_ns, call_ns + 1, outcome, node="n1", **fields))
+    return History(rows)
+
+
+@pytest.mark.parametrize(
+    ("letters", "lengths_ms"),
+    [
+        ("weeeceeeceeew", [2200]),
+        ("wcececececew", [1800]),  # no part is long enough by itself
+        ("weeecccw", [600]),  # the node has recovered at its first refusal
+        ("weeecwceeew", [600, 600]),
+        ("weee" + "c" * 20 + "eeew", [600, 600]),
+        ("wccccccecw", []),
+    ],
+)
+def test_a_refusal_by_a_node_that_goes_on_failing_does_not_split_an_outage(letters, lengths_ms):
+    facts = RunFacts(began_ns=0, ended_ns=len(letters) * STEP_NS)
+    assert [each["ms"] for each in list_outages(play(letters), {}, facts)] == lengths_ms
+
+
+def test_such_a_refusal_ends_no_silence_in_the_comparison_of_runs():
+    assert sorted(answer_times(play("wececw")) // STEP_NS) == [0, 4, 5]

@@ -10,12 +10,13 @@ import itertools
 import json
 import math
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from raftmon.driver.histories.operation import LAST_READS
 from tests.tools.soak_verdicts.etcd_log import NodeLog, read_node_logs
 from tests.tools.soak_verdicts.plans import Effect, Plan
 from tests.tools.soak_verdicts.processes import MONITOR, Stretch
@@ -25,6 +26,7 @@ TIMEOUT_S = 2.0
 _SESSIONS = ("watch", "observe")  # they end by the client's clock, also if the server is silent
 _LAST_LOOK_S = 0.5  # between the last look that finds a process and the end of the cluster
 _PROMPT_S = 0.5
+_NEXT_S = 2.0
 _LONG_STALL_MS = 100
 _SLOW_PACKET_US = 20_000
 _LOG_TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\.\d+")
@@ -70,7 +72,10 @@ class Act(NamedTuple):
 
 
 class Request(NamedTuple):
-    """An operation of the history. ``is_answered``: the server returned a result, if only that of a lost race."""
+    """An operation of the history. ``is_answered``: the server returned a result, if only that of a lost race.
+
+    ``is_local_refusal``: it lost a race at a node that then failed, and so ends no outage.
+    """
 
     node: str
     period: Period
@@ -78,6 +83,12 @@ class Request(NamedTuple):
     is_answered: bool
     is_read: bool = False
     is_failed_cas: bool = False
+    is_final_read: bool = False
+    is_local_refusal: bool = False
+
+    @property
+    def is_served(self) -> bool:
+        return self.is_answered and not self.is_local_refusal
 
 
 class Downtime(NamedTuple):
@@ -128,7 +139,7 @@ class Evidence:
     def list_silences(self) -> list[Period]:
         """Return the periods between two answers while the clients worked. The last one ends when they stopped."""
         end_s = min(self.plan.duration_s, self.ended_s)
-        answers = sorted(each.period.stop_s for each in self.requests if each.is_answered)
+        answers = sorted(each.period.stop_s for each in self.requests if each.is_served)
         edges = [0.0, *(time_s for time_s in answers if 0 <= time_s <= end_s), end_s]
         return [Period(*pair) for pair in itertools.pairwise(edges)]
 
@@ -137,7 +148,7 @@ class Evidence:
         waits = [
             self._find_request_wait(each)
             for each in self.requests
-            if silence.start_s <= each.period.start_s < silence.stop_s
+            if silence.start_s <= each.period.start_s < silence.stop_s and not each.is_local_refusal
         ]
         start_s = max(silence.start_s, min((each.start_s for each in waits), default=silence.stop_s))
         if silence.stop_s < min(self.plan.duration_s, self.ended_s):
@@ -203,7 +214,7 @@ def gather_evidence(plan: Plan, folder: Path, stretches: Sequence[Stretch]) -> E
     logs = folder.glob("nodes/*/stdout.log")
     overloads = {log.parent.name: [time_s - began_wall_s for time_s in _read_overloads(log)] for log in logs}
     acts = list(_list_acts(plan, facts["faults"], began_ns, ended_s))
-    requests = list(_read_requests(folder / "history.jsonl", began_ns))
+    requests = _mark_local_refusals(_read_requests(folder / "history.jsonl", began_ns))
     monitor = facts["monitor"]
     stall_ms = monitor["stalls_ms"]["monitor"] if monitor["packets"] > monitor["passed"] else 0.0
     times_us = monitor["own_time_us"]
@@ -244,6 +255,20 @@ def _list_acts(plan: Plan, records: Sequence[dict[str, Any]], began_ns: int, end
         yield Act(rule.name, rule.effect, period, frozenset(rule.nodes), is_rule=True)
 
 
+def _mark_local_refusals(requests: Iterable[Request]) -> list[Request]:
+    """Return the requests in their order, with the refusals marked that docs/reference/incidents.md does not count."""
+    marked = list(requests)
+    next_other: dict[str, Request] = {}  # by node
+    for position, request in sorted(enumerate(marked), key=lambda pair: -pair[1].period.start_s):
+        is_refusal = request.is_answered and request.outcome == "fail" and request.period.length_s < _PROMPT_S
+        if not is_refusal:
+            next_other[request.node] = request
+        elif (other := next_other.get(request.node)) and other.period.start_s - request.period.stop_s < _NEXT_S:
+            has_failed = not other.is_answered or other.period.length_s >= _PROMPT_S
+            marked[position] = request._replace(is_local_refusal=has_failed)
+    return marked
+
+
 def _read_requests(path: Path, began_ns: int) -> Iterator[Request]:
     calls: dict[int, dict[str, Any]] = {}
     for line in path.read_bytes().splitlines():
@@ -265,6 +290,7 @@ def _read_requests(path: Path, began_ns: int) -> Iterator[Request]:
             is_answered,
             call["f"] == "read",
             (call["f"], event["type"]) == ("cas", "fail"),
+            call["process"] in LAST_READS,
         )
     for call in calls.values():
         yield Request(call.get("node", ""), _convert(began_ns, call["time_ns"], None), "info", is_answered=False)

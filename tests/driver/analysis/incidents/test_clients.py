@@ -20,6 +20,7 @@ from tests.driver.analysis.results.test_outages import FACTS, MS
 
 NODES = ("n1", "n2", "n3")
 FULL = "database space exceeded"
+CONFLICT = "another value"
 
 
 @pytest.fixture
@@ -33,6 +34,8 @@ def measure(tmp_path):
                 error = find_error(node, function, at_ms)
                 common = {"process": len(events), "f": function, "key": "k", "value": 1, "node": node}
                 ending = {"type": "info", "error": error} if error else {"type": "ok"}
+                if error and function == "cas":
+                    ending |= {"type": "fail", "conflict": True} if error == CONFLICT else {"type": "fail"}
                 events.append({**common, "type": "invoke", "time_ns": at_ms * MS})
                 events.append({**common, **ending, "time_ns": (at_ms + (took_ms if error else 1)) * MS})
         path = tmp_path / "history.jsonl"
@@ -50,6 +53,15 @@ def test_writes_that_are_all_refused_are_told_while_reads_succeed(measure, until
     assert incident.describe().startswith(f"the whole cluster accepted no write for {length}")
     assert incident.describe().endswith(f"writes ended with: {FULL}")
     assert (downtime.incidents, downtime.outages) == ([], [])
+
+
+@pytest.mark.parametrize(("error", "count"), [("raft proposal dropped", 1), (CONFLICT, 0)])
+def test_a_compare_and_set_that_ends_with_an_error_is_a_refused_write(measure, error, count):
+    downtime = measure(["cas", "read"], lambda _, f, at_ms: f == "cas" and 2000 <= at_ms < 4000 and error)
+    assert [each.describe().endswith(f"30 writes ended with: {error}") for each in downtime.write_incidents] == [
+        True
+    ] * count
+    assert not downtime.outages
 
 
 @pytest.mark.parametrize(("took_ms", "text"), [(1, f"calls ended with: {FULL}"), (2000, "unexplained")])

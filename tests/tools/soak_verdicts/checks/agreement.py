@@ -100,7 +100,8 @@ def _compare_findings(outputs: Outputs) -> Iterator[Mistake]:
 
 
 def _compare_counts(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
-    counts = Counter("ok" if request.is_answered else request.outcome for request in evidence.requests)
+    of_workload = (request for request in evidence.requests if not request.is_final_read)
+    counts = Counter("ok" if request.is_answered else request.outcome for request in of_workload)
     expected = [counts[outcome] for outcome in ("ok", "fail", "info")]
     stated = re.search(r"([\d,]+) answered, ([\d,]+) failed, ([\d,]+) unknown", unwrap(outputs.list_texts()["summary"]))
     if not stated or [int(number.replace(",", "")) for number in stated.groups()] != expected:

@@ -58,13 +58,14 @@ def _compare_with_history(own: Evidence, incident: Row) -> Iterator[str]:
     edges_s = [incident["start_s"], *itertools.chain(*map(_period, incident["phases"])), incident["end_s"]]
     if edges_s != sorted(edges_s) or edges_s[::2] != edges_s[1::2]:
         yield "the phases do not add up"
-    answers_s = [each.period.stop_s for each in own.requests if each.is_answered]
+    answers_s = [each.period.stop_s for each in own.requests if each.is_served]
     if any(_has(_period(incident, -_ROUNDING_S), each) for each in answers_s):
         yield "a client was served during an incident"
     if not incident["at_least"] and all(abs(each - incident["end_s"]) > _ROUNDING_S for each in answers_s):
         yield "an incident does not end with an answer"
     last_s = max((each for each in answers_s if each < incident["start_s"] + _ROUNDING_S / 10), default=0.0)
-    calls_s = (each.period.start_s for each in own.requests if each.period.start_s >= last_s)
+    in_vain = (each for each in own.requests if not each.is_local_refusal)
+    calls_s = (each.period.start_s for each in in_vain if each.period.start_s >= last_s)
     if abs(min(calls_s, default=-1) - incident["start_s"]) > _ROUNDING_S:
         yield "an incident does not begin with the first call without an answer"
 
