@@ -32,12 +32,12 @@ from raftmon.driver.releases.atlas import (
 from raftmon.driver.releases.atlas_page import html, markdown
 from raftmon.driver.releases.tables import merge_tables
 from raftmon.driver.scenarios.loader import LoadedScenario, load_scenario, scenarios
-from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.driver.storage.output_kinds import ATLAS_TABLES, PAGE
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.matrix import Matrix, asked_system, split_list
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.atomic_write import write_whole
 
 
 @command(__doc__)
@@ -82,10 +82,9 @@ def main(arguments: argparse.Namespace) -> int:
         new_tables = measure_atlas(_read_config(arguments), say)
     tables = merge_tables([*earlier_tables, *new_tables])
 
-    with written_whole(arguments.output) as partial:
-        partial.write_text(html(tables), encoding="utf-8")
+    write_whole(arguments.output, html(tables))
     if arguments.markdown is not None:
-        arguments.markdown.write_text(markdown(tables), encoding="utf-8")
+        write_whole(arguments.markdown, markdown(tables))
     if arguments.json:
         print_json({"page": str(arguments.output), "tables": [table.to_json() for table in tables]})
     else:

@@ -35,6 +35,7 @@ from raftmon.driver.storage.output_kinds import CHANGE_COMMENT
 from raftmon.driver.trials.matrix import split_list
 from raftmon.driver.trials.sweep import junit
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID
+from raftmon.setup.util.atomic_write import write_whole
 
 _STATUS = {ChangeVerdict.FINE: EXIT_VALID, ChangeVerdict.WORSE: EXIT_INVALID, ChangeVerdict.OPEN: EXIT_UNKNOWN}
 _VERDICT = {EXIT_VALID: "valid", EXIT_INVALID: "invalid", EXIT_UNKNOWN: "unknown"}  # as JUnit's cases have it
@@ -109,11 +110,11 @@ def _report(arguments: argparse.Namespace, check: ChangeCheck, answer: ChangeVer
         print(f"{arguments.new} beside {arguments.old}: {_qualify_answer(answer, comparisons)}")
 
     if arguments.markdown is not None:
-        arguments.markdown.write_text(_format_markdown(arguments, comparisons, answer))
+        write_whole(arguments.markdown, _format_markdown(arguments, comparisons, answer))
 
     if arguments.junit is not None:
         cases = [_make_junit_case(arguments, check, comparison) for comparison in comparisons]
-        arguments.junit.write_bytes(junit(cases, "raftmon change-check"))
+        write_whole(arguments.junit, junit(cases, "raftmon change-check"))
 
 
 def _qualify_answer(answer: ChangeVerdict, comparisons: list[FaultComparison]) -> str:

@@ -43,9 +43,8 @@ from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.field_overrides import BESIDE
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
-from raftmon.driver.storage.atomic_write import refuse_source
 from raftmon.driver.storage.older_runs import upgrade_results
-from raftmon.driver.storage.output_kinds import PAGE
+from raftmon.driver.storage.output_kinds import PAGE, refuse_source
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.driver.storage.system_title import read_system
 from raftmon.driver.wrapping import print_diagram

@@ -53,6 +53,7 @@ from raftmon.driver.trials.single_run import LEGEND, RunRow
 from raftmon.driver.trials.sweep import csv_text, exit_status
 from raftmon.driver.wrapping import print_wrapped
 from raftmon.setup.errors import EXIT_UNKNOWN, InputError
+from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.user_text import read_user_text
 
 DEFAULT_SYSTEMS = "etcd@3.4.23,etcd@3.5.30,nats@2.9.10,pysyncobj@0.3.17,zookeeper,ovsdb,dqlite,hashicorp-raft"
@@ -92,7 +93,7 @@ def compare_scenarios(arguments: argparse.Namespace) -> int:
     runs = run_campaign(config, say)
 
     if arguments.svg is not None:
-        arguments.svg.write_text(draw_outages(runs), "utf-8")
+        write_whole(arguments.svg, draw_outages(runs))
     if arguments.markdown is not None:
         provenance = (
             f"Measured on {datetime.datetime.now(datetime.UTC):%Y-%m-%d} with `raftmon compare --scenarios`: "
@@ -117,10 +118,10 @@ def _write_page(arguments: argparse.Namespace, tables: str) -> None:
     path = arguments.markdown
     try:
         text = in_page(read_user_text(path), tables)
-        if tables:
-            path.write_text(text, "utf-8")
     except OSError as error:
         raise InputError(f"--markdown {path}: {error.strerror}") from error
+    if tables:
+        write_whole(path, text)
 
 
 def _make_experiment_table(results: Sequence[ExperimentResult]) -> Table:
@@ -268,9 +269,9 @@ def _compare_systems(arguments: argparse.Namespace) -> int:
 
     rows = [run.to_json() for run in runs]
     if arguments.csv is not None:
-        arguments.csv.write_text(csv_text(rows, list(rows[0]), "\n"), "utf-8")
+        write_whole(arguments.csv, csv_text(rows, list(rows[0]), "\n"))
     figure = arguments.svg or locate_comparison(matrix, arguments.store) / "throughput.svg"
-    figure.write_text(draw_throughput(runs), "utf-8")
+    write_whole(figure, draw_throughput(runs))
     say(f"figure: {figure}")
     return exit_status(rows, len(rows))
 

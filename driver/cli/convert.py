@@ -15,15 +15,15 @@ from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.standard_input import name_of_input, progress, spooled_input
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, read_history
-from raftmon.driver.histories.writers import WRITERS, keys_in_values, write_history
-from raftmon.driver.storage.atomic_write import refuse_source
-from raftmon.driver.storage.output_kinds import HISTORY
+from raftmon.driver.histories.writers import WRITERS, choose_format, dump_history, keys_in_values
+from raftmon.driver.storage.output_kinds import refuse_different, refuse_source
+from raftmon.setup.util.atomic_write import written_whole
 
 
 @command(__doc__)
 def parser(options: CommandParser) -> None:
     options.add("source", "a history, or a run's folder; - is standard input", Path, metavar="IN")
-    options.add("target", "the file to write", HISTORY, metavar="OUT")
+    options.add("target", "the file to write; an existing one must have the same content", Path, metavar="OUT")
     options.add("--format NAME", f"of IN: auto, {', '.join(FORMATS)}", default="auto")
     options.share("read")
     options.add("--to NAME", f"of OUT: auto, {', '.join(WRITERS)}", default="auto")
@@ -31,11 +31,14 @@ def parser(options: CommandParser) -> None:
 
 def main(arguments: argparse.Namespace) -> int:
     """Convert, and say what was wrong with the original."""
+    written = choose_format(arguments.target, arguments.to)
     reading = Reading()
     with spooled_input(arguments.source) as path, progress(f"reading {name_of_input(arguments.source)}", reading.share):
         history = read_history(path, arguments.format, reading, read=arguments.read)
     refuse_source(arguments.target, history.meta.source)
-    written = write_history(history, arguments.target, arguments.to)
+    with written_whole(arguments.target) as draft:
+        dump_history(history, draft, written)
+        refuse_different(arguments.target, draft)
     for lost in _describe_losses(history, written):
         print(f"raftmon convert: {arguments.target}: {lost}", file=sys.stderr)
     for problem in history.problems:

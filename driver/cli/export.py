@@ -19,11 +19,12 @@ from raftmon.driver.analysis.exports.tables import RunRows, write_tables
 from raftmon.driver.analysis.exports.traces import jaeger, otlp, write_perfetto, write_spans
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.message_source import add_message_source, message_source
-from raftmon.driver.storage.output_kinds import has_content
+from raftmon.driver.storage.output_kinds import refuse_existing
 from raftmon.driver.storage.private_data import is_private
 from raftmon.driver.storage.run_folder import RunFolder, find_run
 from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.shell_commands import format_command
 
 _RUN_FORMATS = {
@@ -56,14 +57,15 @@ def main(arguments: argparse.Namespace) -> int:
     requested = [form for form in _FORMS if getattr(arguments, form) is not None]
     if not requested:
         raise InputError(f"say what to write: {', '.join(f'--{form}' for form in _FORMS)}")
-    for form in ("lua", "perfetto", "otlp", "jaeger", "zip"):
-        if form in requested and getattr(arguments, form).exists():
-            raise InputError(f"{getattr(arguments, form)} exists: name another file")
-    if arguments.pcapng is not None and has_content(arguments.pcapng):  # it may be a pipe to Wireshark
-        raise InputError(f"{arguments.pcapng} exists: name another file")
+    targets = [getattr(arguments, form) for form in requested if form not in ("csv", "parquet")]  # those name folders
+    for target in targets:
+        refuse_existing(target)
+        if targets.count(target) > 1:
+            raise InputError(f"{target} is named for two formats: give each its own file")
 
     if arguments.lua is not None:
-        arguments.lua.write_bytes(files("raftmon.driver.analysis.exports").joinpath("raft_comments.lua").read_bytes())
+        plugin = files("raftmon.driver.analysis.exports") / "raft_comments.lua"
+        write_whole(arguments.lua, plugin.read_bytes())
         tshark = format_command("tshark", "-X", f"lua_script:{arguments.lua}")
         advice = f"put it into Wireshark's plugin folder, or run `{tshark}`"
         print(f"{arguments.lua}: {advice}")
@@ -89,25 +91,22 @@ def _export_run(arguments: argparse.Namespace) -> None:
 
 
 def _export_rows(rows: RunRows, arguments: argparse.Namespace) -> None:
-    try:
-        if arguments.perfetto is not None:
-            events, left_out = write_perfetto(rows, arguments.perfetto, arguments.most_messages)
-            more = f"; {left_out:,} messages left out (--most-messages)" if left_out else ""
-            print(f"{events:,} events, written to {arguments.perfetto}: open it in ui.perfetto.dev{more}")
+    if arguments.perfetto is not None:
+        events, left_out = write_perfetto(rows, arguments.perfetto, arguments.most_messages)
+        more = f"; {left_out:,} messages left out (--most-messages)" if left_out else ""
+        print(f"{events:,} events, written to {arguments.perfetto}: open it in ui.perfetto.dev{more}")
 
-        if arguments.otlp is not None:
-            count = write_spans(otlp(rows), arguments.otlp)
-            print(f"{count:,} spans, written to {arguments.otlp}")
-        if arguments.jaeger is not None:
-            count = write_spans(jaeger(rows), arguments.jaeger)
-            print(f"{count:,} spans, written to {arguments.jaeger}: upload it in Jaeger's UI (Search, Upload)")
+    if arguments.otlp is not None:
+        count = write_spans(otlp(rows), arguments.otlp)
+        print(f"{count:,} spans, written to {arguments.otlp}")
+    if arguments.jaeger is not None:
+        count = write_spans(jaeger(rows), arguments.jaeger)
+        print(f"{count:,} spans, written to {arguments.jaeger}: upload it in Jaeger's UI (Search, Upload)")
 
-        for form, target in (("csv", arguments.csv), ("parquet", arguments.parquet)):
-            if target is not None:
-                for path, count in write_tables(rows, target, form, quote_formulas=arguments.quote_formulas).items():
-                    print(f"{count:,} rows, written to {path}")
-    except OSError as error:
-        raise InputError(f"cannot write {error.filename}: {error.strerror}; choose another place") from error
+    for form, target in (("csv", arguments.csv), ("parquet", arguments.parquet)):
+        if target is not None:
+            for path, count in write_tables(rows, target, form, quote_formulas=arguments.quote_formulas).items():
+                print(f"{count:,} rows, written to {path}")
 
 
 def _export_pcapng(arguments: argparse.Namespace) -> None:
@@ -116,12 +115,7 @@ def _export_pcapng(arguments: argparse.Namespace) -> None:
         if source.capture is None:
             raise InputError("there are no packets beside this record: name the capture or a run that recorded packets")
         blank = not arguments.private_data and is_private(RunFolder(source.capture.parent))
-        try:
-            packets, comments = write_commented_capture(
-                source.connection, source.capture, arguments.pcapng, blank=blank
-            )
-        except OSError as error:
-            raise InputError(f"cannot write {arguments.pcapng}: {error.strerror}; choose another place") from error
+        packets, comments = write_commented_capture(source.connection, source.capture, arguments.pcapng, blank=blank)
     print(f"{packets:,} packets, {comments:,} with Raft messages, written to {arguments.pcapng}")
     if blank:
         print(f"zeros replace the packets' contents, which may hold a password or your backup; {_ADVICE}")

@@ -38,6 +38,7 @@ from raftmon.driver.storage.output_kinds import BUG_REPORT, BUG_TABLE, has_conte
 from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.setup.errors import EXIT_INVALID, InputError
 from raftmon.setup.plugins.registry import unknown
+from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.shell_commands import format_command
 from raftmon.setup.util.user_text import read_user_text
 
@@ -142,7 +143,7 @@ def _write_files(arguments: argparse.Namespace, outcomes: Reproductions) -> None
     """Write the page of ``--markdown`` and the report of ``--report``, if they were requested."""
     if arguments.markdown is not None:
         old_page = read_user_text(arguments.markdown) if has_content(arguments.markdown) else ""
-        arguments.markdown.write_text(page(outcomes, machine(), old_page))
+        write_whole(arguments.markdown, page(outcomes, machine(), old_page))
 
     if arguments.report is not None:
         say(f"running the script of {arguments.report}")

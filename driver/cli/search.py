@@ -13,7 +13,6 @@ raftmon search --system etcd --server etcd@3.5.30 --copies 0.4 --losses 0.03 --j
 from __future__ import annotations
 
 import argparse
-import shutil
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -34,6 +33,7 @@ from raftmon.driver.search.faults.config import FaultSearchConfig, trial_config
 from raftmon.driver.search.faults.runner import search_faults
 from raftmon.driver.search.messages.systems import SEARCHED
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_VALID, InputError
+from raftmon.setup.util.atomic_write import write_whole
 
 _MAX_JOBS = 64
 _API = "api"
@@ -250,7 +250,7 @@ def _fill_output(output: Path, reports: Mapping[str, SearchReport]) -> None:
     files = [finding["file"] for finding in _list_findings(reports) if "file" in finding]
     if files and not output.exists():
         with written_if_room(output, say):
-            shutil.copyfile(files[0], output)
+            write_whole(output, Path(files[0]).read_bytes())
 
 
 def _given_options(arguments: argparse.Namespace, names: tuple[str, ...]) -> list[str]:

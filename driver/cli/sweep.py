@@ -27,6 +27,7 @@ from raftmon.driver.trials.matrix import LISTS, Cell, Matrix, split_list
 from raftmon.driver.trials.single_run import RunRow
 from raftmon.driver.trials.sweep import KEEP, csv_text, exit_status, junit, open_sweep, summary_table, write_parquet
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.atomic_write import write_whole
 
 
 @command(__doc__)
@@ -104,10 +105,10 @@ def main(arguments: argparse.Namespace) -> int:
         rows = sweep.rows()
         for path in (sweep.folder / "runs.csv", arguments.csv):
             if path is not None:
-                path.write_text(csv_text(rows), newline="")
+                write_whole(path, csv_text(rows))
         for path in (sweep.folder / "junit.xml", arguments.junit):
             if path is not None:
-                path.write_bytes(junit(rows, sweep.folder.name))
+                write_whole(path, junit(rows, sweep.folder.name))
         if arguments.parquet is not None:
             write_parquet(rows, arguments.parquet)
 

@@ -22,6 +22,7 @@ from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.readers.events import INHERITED
 from raftmon.driver.histories.readers.irregular_events import assign_processes
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.atomic_write import written_whole
 
 Event = dict[str, Any]
 _MOST_PROBLEMS = 20
@@ -271,23 +272,31 @@ _ENDINGS = {".jsonl": "jsonl", ".json": "jsonl", ".edn": "edn", ".log": "jepsen-
 def write_history(history: History, path: Path | str, format: str = "auto") -> str:
     """Write ``history`` to ``path``, compressed if its name ends in .gz. Return the name of the format.
 
-    ``auto`` uses the extension: .jsonl, .edn, .log, .txt. Raises InputError if the format is unknown, or if the file
-    cannot be written. A text log has no times, and loses the value that a failed cas found.
+    ``auto`` uses the extension: .jsonl, .edn, .log, .txt. Raises InputError if the format is unknown or the place is
+    wrong, and OSError on a full disk. A text log has no times, and loses the value that a failed cas found.
     """
     path = Path(path)
+    format = choose_format(path, format)
+    with written_whole(path) as partial:
+        dump_history(history, partial, format)
+    return format
+
+
+def choose_format(path: Path, format: str) -> str:
+    """Return ``format``, or for ``auto`` the format of the file's extension. Raises InputError if it is unknown."""
     uncompressed = Path(path.stem) if path.suffix == ".gz" else path
     if format == "auto":
         if uncompressed.suffix not in _ENDINGS:
             raise InputError(
                 f"{path}: the file extension does not identify a format; name one with --to: {', '.join(WRITERS)}"
             )
-        format = _ENDINGS[uncompressed.suffix]
+        return _ENDINGS[uncompressed.suffix]
     if format not in WRITERS:
         raise InputError(f"unknown format {format!r} (available: {', '.join(WRITERS)})")
-
-    try:
-        with gzip.open(path, "wb") if path.suffix == ".gz" else path.open("wb") as file:
-            WRITERS[format](history, file)  # type: ignore[arg-type]  # GzipFile is a BinaryIO in all but name
-    except OSError as error:
-        raise InputError(f"{path} cannot be written: {error.strerror or error}") from error
     return format
+
+
+def dump_history(history: History, draft: Path, format: str) -> None:
+    """Write ``history`` to a path from ``written_whole``, compressed if its name ends in .gz."""
+    with gzip.open(draft, "wb") if draft.suffix == ".gz" else draft.open("wb") as file:
+        WRITERS[format](history, file)  # type: ignore[arg-type]  # GzipFile is a BinaryIO in all but name

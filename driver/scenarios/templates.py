@@ -20,6 +20,7 @@ from raftmon.setup.binaries.releases import ordered
 from raftmon.setup.binaries.servers import own_versions
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file
+from raftmon.setup.util.atomic_write import write_whole
 
 _EXAMPLE = "my_scenario"
 """Systems whose clients have no keys."""
@@ -130,9 +131,9 @@ def new_scenario(name: str, system: str = "etcd", kind: str | None = None) -> Pa
 
     title = as_name(path.stem) or "scenario"
     if kind is None:
-        path.write_text(_adapt_example(title, path.name, system))
+        write_whole(path, _adapt_example(title, path.name, system))
     else:
-        path.write_text(new_text(title, path.name, kind, system))
+        write_whole(path, new_text(title, path.name, kind, system))
     return path
 
 

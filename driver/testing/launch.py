@@ -29,6 +29,7 @@ from raftmon.setup.process import sandbox
 from raftmon.setup.process.forking import preload, start_program
 from raftmon.setup.process.limits import START_S, free_memory, has_cpu_quota, uncollected
 from raftmon.setup.process.python_child import end_with_parent, wait_until_ended
+from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.notices import notify_once
 
@@ -287,11 +288,8 @@ def _run_rounds(
 
         if junit is None:
             status = _run_child(command, poll)
-        elif rounds == 1:
-            JUNIT.refuse_foreign(junit)
-            status = _run_child([*command, f"--junit-xml={junit}"], poll)
         else:
-            with _collect_round(junit, number, all_rounds) as path:
+            with _collect_round(junit, number if rounds > 1 else None, all_rounds) as path:
                 status = _run_child([*command, f"--junit-xml={path}"], poll)
         if status != EXIT_VALID:
             return status
@@ -299,18 +297,29 @@ def _run_rounds(
 
 
 @contextlib.contextmanager
-def _collect_round(junit: Path, number: int, all_rounds: ElementTree.Element) -> Iterator[Path]:
-    """Yield the path of a round's JUnit file. Then add the file to ``all_rounds``, and write those to ``junit``."""
-    path = junit.with_stem(f"{junit.stem}-{number}")
+def _collect_round(junit: Path, number: int | None, all_rounds: ElementTree.Element) -> Iterator[Path]:
+    """Yield the path to which pytest writes. Then add that file to ``all_rounds``, and write the JUnit files.
+
+    A round with a ``number`` gets its own file, and ``junit`` gets all rounds.
+    """
+    path = junit if number is None else junit.with_stem(f"{junit.stem}-{number}")
     JUNIT.refuse_foreign(junit)
     JUNIT.refuse_foreign(path)
-    path.unlink(missing_ok=True)  # or an earlier command's file would count, if this round writes none
-    try:
-        yield path
-    finally:
-        with contextlib.suppress(FileNotFoundError, ElementTree.ParseError):  # the round was killed
-            all_rounds.extend(ElementTree.parse(path).iter("testsuite"))
-            junit.write_bytes(ElementTree.tostring(all_rounds))
+    with contextlib.suppress(OSError):  # as pytest does. write_whole reports a wrong place
+        junit.parent.mkdir(parents=True, exist_ok=True)
+    if number is not None:
+        path.unlink(missing_ok=True)  # or an earlier command's file would count, if this round writes none
+
+    with tempfile.NamedTemporaryFile(suffix=".xml") as file:  # pytest would leave half a file on a full disk
+        try:
+            yield Path(file.name)
+        finally:
+            with contextlib.suppress(ElementTree.ParseError):  # the round was killed
+                report = file.read()
+                all_rounds.extend(ElementTree.fromstring(report).iter("testsuite"))
+                write_whole(path, report)
+                if number is not None:
+                    write_whole(junit, ElementTree.tostring(all_rounds))
 
 
 def _await_interrupted(child: subprocess.Popen[bytes]) -> None:

@@ -34,6 +34,7 @@ from raftmon.driver.trials.campaign import Workers
 from raftmon.driver.trials.matrix import Cell, Matrix
 from raftmon.driver.trials.single_run import COLUMNS, LEGEND, RunRow, choose_median, find_median_outage, row_of
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
+from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.format_versions import check_format, keep_copy
 from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
@@ -365,7 +366,9 @@ def write_parquet(rows: Sequence[dict[str, Any]], path: Path) -> None:
     except ImportError as error:
         raise InputError("--parquet needs pyarrow: pip install pyarrow") from error
     table = pyarrow.table({name: [row[name] for row in rows] for name in NAMES})
-    pyarrow.parquet.write_table(table, path)
+    content = pyarrow.BufferOutputStream()  # pyarrow cannot write to a pipe
+    pyarrow.parquet.write_table(table, content)
+    write_whole(path, content.getvalue().to_pybytes())
 
 
 def junit(rows: Sequence[Mapping[str, Any]], name: str) -> bytes:

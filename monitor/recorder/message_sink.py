@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import functools
 import gc
-import os
 import sqlite3
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -36,6 +35,7 @@ from raftmon.monitor.recorder.run_notes import RunNotes
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
 from raftmon.setup.speedups.loader import fastest
+from raftmon.setup.util.atomic_write import written_whole
 
 if TYPE_CHECKING:
     from raftmon.monitor.recorder.pipe import RecordedPacket
@@ -43,11 +43,11 @@ if TYPE_CHECKING:
 
 def refuse_foreign(target: Path, capture: Path) -> None:
     """Raise InputError if ``target`` exists, unless it was made by decoding this capture."""
-    if not target.exists() and not target.is_symlink():
+    if not target.exists():
         return
 
     description = "something else"
-    if target.is_file() and not target.is_symlink():
+    if target.is_file():
         if target.samefile(capture):
             raise InputError(f"{target} is the capture itself: name another file with -o")
         try:
@@ -426,35 +426,28 @@ def decode_capture(
     packets = read_capture(path, notes)
     first = next(packets, None)  # an unreadable capture fails here, before any file is created
 
-    partial_path = target.with_name(f".{target.name}.part")
-    partial_path.unlink(missing_ok=True)
-    record = MessageRecord(
-        partial_path,
-        names,
-        live=False,
-        ports=ports,
-        codecs=codecs,
-        run_notes=RunNotes.beside(path),
-        clock="utc",
-        wall_offset_ns=0,
-        capture=str(path),
-    )
-    if ports is not None:
-        record.store.set_meta({"ports": sorted(ports)})
+    with written_whole(target) as draft, uncollected():  # nothing here makes cycles
+        record = MessageRecord(
+            draft,
+            names,
+            live=False,
+            ports=ports,
+            codecs=codecs,
+            run_notes=RunNotes.beside(path),
+            clock="utc",
+            wall_offset_ns=0,
+            capture=str(path),
+        )
+        if ports is not None:
+            record.store.set_meta({"ports": sorted(ports)})
 
-    try:
-        with uncollected():  # nothing here makes cycles
-            if first is not None:
-                record.packet(first.number, first.time_ns, first.data, first.comment, None)
-            for packet in packets:
-                record.packet(packet.number, packet.time_ns, packet.data, packet.comment, None)
-                if record.store.waiting >= _FLUSH_MESSAGES:
-                    record.flush()
-            summary = record.finish()
-            for leftover in ("-wal", "-shm"):  # of the record that is replaced: they do not fit the new one
-                target.with_name(target.name + leftover).unlink(missing_ok=True)
-            os.replace(partial_path, target)
-            return {**summary, "notes": [*notes.sentences(), *codec_failures(summary)]}
-    except BaseException:
-        partial_path.unlink(missing_ok=True)
-        raise
+        if first is not None:
+            record.packet(first.number, first.time_ns, first.data, first.comment, None)
+        for packet in packets:
+            record.packet(packet.number, packet.time_ns, packet.data, packet.comment, None)
+            if record.store.waiting >= _FLUSH_MESSAGES:
+                record.flush()
+        summary = record.finish()
+        for leftover in ("-wal", "-shm"):  # of the record that is replaced: they do not fit the new one
+            Path(f"{target.resolve()}{leftover}").unlink(missing_ok=True)
+    return {**summary, "notes": [*notes.sentences(), *codec_failures(summary)]}

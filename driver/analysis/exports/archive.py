@@ -11,11 +11,12 @@ import zlib
 from pathlib import Path
 
 from raftmon.driver.analysis.exports.pcapng import write_commented_capture
-from raftmon.driver.storage.atomic_write import written_whole
+from raftmon.driver.storage.output_kinds import refuse_existing
 from raftmon.driver.storage.run_folder import CONFIG, LIVE, REPLACEABLE, RunFolder
 from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.atomic_write import written_whole
 
 _MOST_BYTES = 20 * 1024**3
 _MOST_FILES = 100_000
@@ -24,14 +25,13 @@ _UNREADABLE = (zipfile.BadZipFile, zlib.error, OSError, RuntimeError, ValueError
 
 
 def pack(folder: RunFolder, target: Path, *, private_data: bool = False) -> tuple[int, int]:
-    """Write ``target``, and return (number of files, size of the zip file in bytes).
+    """Write ``target``, and return (number of files, their compressed size in bytes).
 
     Raises InputError if ``folder`` is not a run folder, or if ``target`` exists or cannot be written.
     """
     if not (folder.path / CONFIG).is_file():
         raise InputError(f"{folder.path} is not a run folder: {CONFIG} is missing")
-    if target.exists():
-        raise InputError(f"{target} exists: name another file")
+    refuse_existing(target)
 
     with open_shared(folder, private_data=private_data) as shared:
         if shared.omission:
@@ -45,21 +45,21 @@ def pack(folder: RunFolder, target: Path, *, private_data: bool = False) -> tupl
 
 def _write_zip(folder: RunFolder, target: Path) -> tuple[int, int]:
     files = 0
-    try:
-        with (
-            written_whole(target) as partial,
-            zipfile.ZipFile(partial, "w", zipfile.ZIP_DEFLATED, compresslevel=5, strict_timestamps=False) as archive,
-        ):
-            for path in sorted(folder.path.rglob("*")):
-                relative = path.relative_to(folder.path)
-                is_data = relative.parts[0] == "nodes" and relative.suffix != ".log"  # large, and no analysis reads it
-                if path.is_symlink() or not path.is_file() or path.name in (LIVE, REPLACEABLE) or is_data:
-                    continue
-                archive.write(path, f"{folder.title}/{relative}")
-                files += 1
-    except OSError as error:
-        raise InputError(f"{target} cannot be written ({error.strerror}): name another place") from error
-    return files, target.stat().st_size
+    paths = sorted(folder.path.rglob("*"))  # before the draft is among them, if the target is in the folder
+    with (
+        written_whole(target) as partial,
+        partial.open("wb") as file,  # ZipFile would open a pipe for reading too
+        zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED, compresslevel=5, strict_timestamps=False) as archive,
+    ):
+        for path in paths:
+            relative = path.relative_to(folder.path)
+            is_data = relative.parts[0] == "nodes" and relative.suffix != ".log"  # large, and no analysis reads it
+            if path.is_symlink() or not path.is_file() or path.name in (LIVE, REPLACEABLE) or is_data:
+                continue
+            archive.write(path, f"{folder.title}/{relative}")
+            files += 1
+        size = sum(member.compress_size for member in archive.infolist())
+    return files, size
 
 
 def is_packed_run(source: Path) -> bool:

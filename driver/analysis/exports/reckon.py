@@ -9,7 +9,7 @@ from typing import Any
 import orjson
 
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
-from raftmon.setup.errors import InputError
+from raftmon.setup.util.atomic_write import write_whole
 
 
 def reckon_results(events: Iterable[dict[str, Any]], wall_minus_monotonic_ns: int) -> list[dict[str, Any]]:
@@ -56,8 +56,5 @@ def write_results(folder: RunFolder, target: Path) -> int:
     clock_offset_ns = int(config.get("wall_ns", 0)) - int(config.get("monotonic_ns", 0))
     with folder.history.open("rb") as lines:
         entries = reckon_results((orjson.loads(line) for line in lines if line.endswith(b"\n")), clock_offset_ns)
-    try:
-        target.write_bytes(orjson.dumps(entries))
-    except OSError as error:
-        raise InputError(f"--result-location {target} cannot be written: {error.strerror}") from error
+    write_whole(target, orjson.dumps(entries))
     return len(entries)

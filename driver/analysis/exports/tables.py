@@ -20,10 +20,11 @@ import orjson
 from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.history import NEVER, OUTCOMES
-from raftmon.driver.storage.atomic_write import written_whole
+from raftmon.driver.storage.output_kinds import has_content
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run, json_objects
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.util.atomic_write import written_whole
 
 OPERATION_COLUMNS = ("at_s", "latency_ms", "process", "node", "host", "f", "key", "value", "outcome", "error")
 MESSAGE_COLUMNS = (
@@ -152,12 +153,14 @@ def write_tables(rows: RunRows, folder: Path, form: str, *, quote_formulas: bool
     """Write a file for each of ``TABLES``: ``csv`` (RFC 4180) or ``parquet``. Return the number of rows of each.
 
     With ``quote_formulas``, texts that a spreadsheet would calculate get an apostrophe in front. Raises InputError if a
-    file exists, if ``folder`` cannot be created or pyarrow is missing, and OSError if a file cannot be written.
+    file exists, if ``folder`` cannot be created or pyarrow is missing, and what ``written_whole`` raises.
     """
+    paths = {name: _target(folder, f"{name}.{form}") for name in TABLES}
     written = {}
-    for name, columns in TABLES.items():
-        path = _target(folder, f"{name}.{form}")
-        with written_whole(path) as partial:
+    with contextlib.ExitStack() as drafts:  # all tables or none, because a second call would refuse the first table
+        for name, path in paths.items():
+            partial = drafts.enter_context(written_whole(path))
+            columns = TABLES[name]
             if form == "parquet":
                 written[path] = _write_parquet(partial, columns, rows.table(name))
             else:
@@ -215,7 +218,7 @@ def _target(folder: Path, name: str) -> Path:
     except OSError as error:
         raise InputError(f"the folder {folder} cannot be made ({error.strerror}): name another") from error
     path = folder / name
-    if path.exists():
+    if has_content(path):
         raise InputError(f"{path} exists: name an empty folder, or remove it")
     return path
 

@@ -21,7 +21,7 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.exports.tables import RunRows
-from raftmon.driver.storage.atomic_write import written_whole
+from raftmon.setup.util.atomic_write import write_whole, written_whole
 
 CLIENTS = 1
 NODES = 2
@@ -149,8 +149,7 @@ _STATUS = {"ok": _OK, "fail": _UNSET, "info": _ERROR}
 
 def write_spans(value: dict[str, Any], target: Path) -> int:
     """Write what ``otlp`` or ``jaeger`` returned as JSON, and return the number of spans."""
-    with written_whole(target) as partial:
-        partial.write_bytes(orjson.dumps(value))
+    write_whole(target, orjson.dumps(value))
     is_jaeger = "data" in value
     (trace,) = value["data"] if is_jaeger else value["resourceSpans"][0]["scopeSpans"]
     return len(trace["spans"])

@@ -13,6 +13,7 @@ from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.raft.database.location import MESSAGES_FILE
 from raftmon.monitor.stored_counters import COUNTERS_FILE
+from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.format_versions import RUN_FORMAT
 
 _CAPTURE = "packets.pcapng"
@@ -46,7 +47,7 @@ def store_recording(recording: RunFolder, results: Results, store: Path) -> RunF
 
     report = write_report(run.path)
     if not os.path.lexists(recording.path / report.name):
-        shutil.copyfile(report, recording.path / report.name)
+        write_whole(recording.path / report.name, report.read_bytes())
     run.hand_over()
     return run
 

@@ -21,8 +21,10 @@ from raftmon.driver.scenarios.experiments.tables import read_csv, write_csv
 from raftmon.driver.scenarios.loader import AFFECTED
 from raftmon.driver.scenarios.records import AttemptResult, ExperimentSettings
 from raftmon.driver.scenarios.runner import Attempt, not_set_up, play_all, play_once
+from raftmon.driver.storage.output_kinds import has_content
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.limits import START_S
+from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.user_text import read_user_text
 
 _LONGEST_REASON = 300
@@ -49,7 +51,7 @@ class CampaignConfig:
 def run_campaign(config: CampaignConfig, say: Callable[[str], None]) -> list[ExperimentResult]:
     """Run the experiments, and return the results ordered by system. With ``resume``, recorded results count."""
     earlier = []
-    if config.resume and config.record.exists():
+    if config.resume and has_content(config.record):
         earlier = read_csv(read_user_text(config.record), str(config.record))
     missing = _find_missing_runs(config.experiments, config.systems, config.repeat, earlier)
     if earlier:
@@ -63,7 +65,7 @@ def run_campaign(config: CampaignConfig, say: Callable[[str], None]) -> list[Exp
     results = list(earlier)
     for number, result in enumerate(run_experiments(config, missing), 1):
         results.append(result)
-        config.record.write_text(write_csv(results))  # after each run, so that an interruption loses nothing
+        write_whole(config.record, write_csv(results))  # after each run, so that an interruption loses nothing
         say(f"{number} of {len(missing)}: {result.scenario} on {result.system}: {_describe_result(result)}")
 
     system_order = [result.system for result in earlier] + [system.label for system in config.systems]

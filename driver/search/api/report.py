@@ -24,10 +24,10 @@ from raftmon.driver.search.api.causes import is_private
 from raftmon.driver.search.api.findings import FindingKind
 from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, Step, program_of
 from raftmon.driver.search.api.spec_loader import declared_api
-from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.sandbox import sandboxed
+from raftmon.setup.util.atomic_write import write_whole
 
 CLIENTS = "python"
 """The folder beside a server with the client libraries that raftmon has installed for it. ``java`` has its runtime."""
@@ -282,8 +282,7 @@ def write_report(target: Path, loaded: LoadedScenario, version: str, rates: Mapp
     if scenario.sources:
         blocks += ["### Related", "\n".join(f"- {source}" for source in scenario.sources)]
 
-    with written_whole(target) as temporary:
-        temporary.write_text("\n\n".join(blocks) + "\n")
+    write_whole(target, "\n\n".join(blocks) + "\n")
     return script_run
 
 

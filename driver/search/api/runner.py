@@ -25,7 +25,7 @@ from raftmon.driver.search.api.session import ApiSession
 from raftmon.driver.search.api.spec_loader import declared_api
 from raftmon.driver.search.api.worker import ProgramRunner
 from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES, check_minutes
-from raftmon.driver.search.engine.report import check_scenario_file, unused_path, write_scenario_file, written_if_room
+from raftmon.driver.search.engine.report import check_scenario_file, unused_path, written_if_room
 from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.driver.trials.campaign import dask_workers
 from raftmon.driver.trials.worker import Say, say_nothing
@@ -33,6 +33,7 @@ from raftmon.setup.binaries.release_numbers import has_fix
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import count_processors
+from raftmon.setup.util.atomic_write import write_whole
 
 _MAX_LOCAL_CLUSTERS = 16
 
@@ -190,7 +191,7 @@ class FindingWriter:
         """Write the scenario file, and the report if one is wanted. Return the finding with their paths."""
         target = unused_path(self.config.scenario_file)
         with written_if_room(target, self.listener.say):
-            write_scenario_file(scenario_text, target)
+            write_whole(target, scenario_text)
             finding = replace(finding, file=str(target))
             if finding.known is None:
                 bug = KnownFault(str(target.resolve()), finding.kind, finding.program, finding.control, finding.without)

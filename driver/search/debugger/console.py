@@ -18,8 +18,8 @@ from typing import Any
 
 import orjson
 
-from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.driver.storage.run_folder import SCENE, TYPED
+from raftmon.setup.util.atomic_write import write_whole
 
 PROMPT = "(cluster) "
 _SAY = partial(print, flush=True)  # a program may wait for the answer
@@ -196,5 +196,4 @@ class PageConsole(Console):
     def _write_scene(self, *, waits: bool) -> None:
         self._scene_number += 1
         scene = {**self._scene, "number": self._scene_number, "waits": waits, "said": list(self._output)}
-        with written_whole(self._folder / SCENE) as partial:
-            partial.write_bytes(orjson.dumps(scene))
+        write_whole(self._folder / SCENE, orjson.dumps(scene))

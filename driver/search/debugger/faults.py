@@ -30,12 +30,12 @@ from raftmon.driver.run.faults.nodes import KillFault, KillN, PauseFault, Restar
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord, FaultWorkers
-from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.contents import read_wall_offset_ns
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.stored_counters import COUNTERS_FILE
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.atomic_write import write_whole, written_whole
 
 _FREEZABLE_FAULTS = (Cut, Partition, MessageFault, KillFault, KillN, Restart, PauseFault)
 
@@ -181,8 +181,7 @@ def remove_pauses(folder: Path, pauses: Sequence[tuple[int, int]]) -> None:
     if counters := convert_times(RunFolder(folder).counters(), convert):
         # The monitor's freezes of the nodes were these pauses.
         counters["node_acts"] = [act for act in counters.get("node_acts", []) if act["what"] != "frozen"]
-        with written_whole(folder / COUNTERS_FILE) as partial:
-            partial.write_bytes(orjson.dumps(counters, option=orjson.OPT_INDENT_2))
+        write_whole(folder / COUNTERS_FILE, orjson.dumps(counters, option=orjson.OPT_INDENT_2))
 
     if locate_messages(folder).exists():
         offset_ns = _move_messages(locate_messages(folder), convert)

@@ -13,7 +13,7 @@ from pathlib import Path
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.search.debugger.view import NodeView, nodes_now
-from raftmon.driver.search.engine.report import check_scenario_file, write_scenario_file
+from raftmon.driver.search.engine.report import check_scenario_file
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages.adapter_clients import AdapterClients
 from raftmon.driver.search.messages.controlled_network import ControlledNetwork, PendingOperation, Start
@@ -25,6 +25,7 @@ from raftmon.monitor.message_rules.triggers import of_groups
 from raftmon.monitor.raft.message import LEADER_KINDS
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.freezer.freezer import Freezer
+from raftmon.setup.util.atomic_write import write_whole
 
 _MARK = "raftmon-even"
 _CONVERGE_S = 240.0
@@ -239,6 +240,6 @@ class DebugTarget:
         text = format_scenario(schedule, sentence, subject, "Written by raftmon step.", target.parent)
 
         try:
-            write_scenario_file(text, target)
+            write_whole(target, text)
         except OSError as error:
             raise InputError(f"{target} cannot be written: {error.strerror}") from error

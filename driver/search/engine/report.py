@@ -6,7 +6,6 @@ import contextlib
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError, is_full
 
 NOT_REPEATABLE = "not repeatable"
@@ -52,9 +51,3 @@ def written_if_room(target: Path, say: Callable[[str], None]) -> Iterator[None]:
         if not is_full(error):
             raise
         say(f"{target} is not written: {error.strerror}")
-
-
-def write_scenario_file(text: str, target: Path) -> None:
-    """Write the result of ``Search.to_scenario``, completely or not at all."""
-    with written_whole(target) as temporary:
-        temporary.write_text(text)

@@ -21,7 +21,6 @@ from raftmon.driver.search.engine.loop import Engine
 from raftmon.driver.search.engine.report import (
     check_scenario_file,
     unused_path,
-    write_scenario_file,
 )
 from raftmon.driver.search.faults.config import FaultSearchConfig, FaultSearchResult
 from raftmon.driver.search.faults.generator import POOL, TRIGGERS, FaultGenerator, Schedule
@@ -32,6 +31,7 @@ from raftmon.driver.trials.campaign import dask_workers
 from raftmon.driver.trials.pool import WorkerPool
 from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.atomic_write import write_whole
 
 
 def search_faults(config: FaultSearchConfig, say: Say = say_nothing) -> FaultSearchResult:
@@ -80,7 +80,7 @@ def run_fault_search(
 
     def write_scenario(finding: FaultFinding) -> None:
         if config.output is not None and finding.repeatable:
-            write_scenario_file(search.to_scenario(finding), unused_path(config.output))
+            write_whole(unused_path(config.output), search.to_scenario(finding))
 
     engine = Engine(
         search,

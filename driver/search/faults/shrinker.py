@@ -19,7 +19,7 @@ from raftmon.driver.run.replay import options_of, replayed
 from raftmon.driver.scenarios.loader import load_scenario
 from raftmon.driver.scenarios.runner import play_on
 from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES
-from raftmon.driver.search.engine.report import check_scenario_file, write_scenario_file
+from raftmon.driver.search.engine.report import check_scenario_file
 from raftmon.driver.search.faults.recorded import recorded_faults, trigger_variants
 from raftmon.driver.search.faults.scenario_file import scenario_text, server_spec, steps_of
 from raftmon.driver.storage.run_folder import RunFolder, check_store, find_run
@@ -30,6 +30,7 @@ from raftmon.driver.trials.repeats import Policy, Repeats
 from raftmon.driver.trials.shrinker import Shrinker
 from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.shell_commands import format_command
 
 Change = Callable[[RunConfig], dict[str, Any]]
@@ -209,7 +210,7 @@ def shrink(
         return result
 
     target.parent.mkdir(parents=True, exist_ok=True)
-    write_scenario_file(text, target)
+    write_whole(target, text)
     result.path = str(target)
     oracle.say(f"written to {target}: played {trials} times")
     _measure_scenario(result, passes.config, passes.faults, trials, oracle)

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from raftmon.driver.scenarios.loader import load_scenario
-from raftmon.driver.search.engine.report import write_scenario_file
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages.records import ClusterRequest, FoundSchedule, ReplayRequest
 from raftmon.driver.search.messages.worker import MessageWorker
 from raftmon.driver.trials.worker import WorkerSite
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.atomic_write import write_whole
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ def steps_again(
 
     finding = next(iter(result.found), None)
     if finding is not None and output is not None:
-        write_scenario_file(finding.scenario, output)
+        write_whole(output, finding.scenario)
 
     # The most frequent trace counts as the usual one.
     traces = [run.trace for run in result.replays]

@@ -13,7 +13,7 @@ from typing import Any
 from raftmon.adapters.hooks import leave_backup_out
 from raftmon.driver.search.corpus import Corpus
 from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES, check_minutes
-from raftmon.driver.search.engine.report import check_scenario_file, exit_status, write_scenario_file, written_if_room
+from raftmon.driver.search.engine.report import check_scenario_file, exit_status, written_if_room
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.incidents import BROKEN_RULE
 from raftmon.driver.search.messages.generator import GeneratedSchedule
@@ -28,6 +28,7 @@ from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.monitor.raft.message import KINDS
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import count_processors
+from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.temporary_folder import temporary_folder
 
 _MOST_DEFAULT_JOBS = 8
@@ -212,5 +213,5 @@ def _save_scenario(finding: FoundSchedule, output: Path, say: Say) -> None:
     """Write a finding's scenario file. If another cluster's finding has taken ``output``, add the seed to the name."""
     file = output.with_stem(f"{output.stem}-{finding.seed}") if output.exists() else output
     with written_if_room(file, say):
-        write_scenario_file(finding.scenario, file)
+        write_whole(file, finding.scenario)
         finding.file = file

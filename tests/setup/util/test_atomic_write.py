@@ -1,0 +1,67 @@
+"""What becomes of an output's place."""
+
+import os
+import stat
+from pathlib import Path
+
+import pytest
+
+from raftmon.setup.errors import InputError
+from raftmon.setup.util.atomic_write import write_whole, written_whole
+
+
+def test_an_interrupted_output_leaves_the_folder_as_it_was(tmp_path):
+    for name in ("out", "out.partial"):
+        (tmp_path / name).write_text("earlier")
+
+    def write_half():
+        with written_whole(tmp_path / "out") as draft:
+            draft.write_text("half")
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        write_half()
+    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"out": "earlier", "out.partial": "earlier"}
+
+
+def test_a_new_file_has_the_usual_mode_and_a_replaced_one_keeps_its_own(tmp_path):
+    target = tmp_path / ("x" * 255)
+    (tmp_path / "usual").touch()
+    write_whole(target, "new")
+    assert target.stat().st_mode == (tmp_path / "usual").stat().st_mode
+    target.chmod(0o640)
+    write_whole(target, "é")
+    assert (stat.S_IMODE(target.stat().st_mode), target.read_bytes()) == (0o640, "é".encode())
+
+
+def test_a_link_is_followed_also_to_a_missing_file(tmp_path):
+    (tmp_path / "link").symlink_to("file")
+    for text in ("first", "second"):
+        write_whole(tmp_path / "link", text)
+        assert (tmp_path / "link").is_symlink()
+        assert (tmp_path / "file").read_text() == text
+
+
+def test_a_pipe_is_written_directly(tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    with open(os.open(tmp_path / "pipe", os.O_RDONLY | os.O_NONBLOCK), "rb") as reader:
+        write_whole(tmp_path / "pipe", "text")
+        assert reader.read() == b"text"
+    assert (tmp_path / "pipe").is_fifo()
+
+
+def test_the_file_behind_a_descriptor_is_written_only_if_it_is_empty(tmp_path):
+    with (tmp_path / "log").open("a+") as log:
+        target = Path(f"/dev/fd/{log.fileno()}")
+        write_whole(target, "first")
+        with pytest.raises(InputError, match="has content"):
+            write_whole(target, "second")
+        assert log.read() == "first"
+
+
+@pytest.mark.parametrize("name", ["missing/out", ".", "loop"])
+def test_a_wrong_place_is_bad_input(tmp_path, name):
+    (tmp_path / "loop").symlink_to("loop/out")
+    with pytest.raises(InputError, match="cannot be written"):
+        write_whole(tmp_path / name, "text")
+    assert os.listdir(tmp_path) == ["loop"]
