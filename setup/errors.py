@@ -44,7 +44,7 @@ class NotFormed(RaftmonError):
 
 def is_full(error: BaseException) -> bool:
     """Whether the operating system or SQLite reports that the disk is full, or the user's quota used up."""
-    of_sqlite = getattr(error, "sqlite_errorname", None) == "SQLITE_FULL"
+    of_sqlite = error.args == ("database or disk is full",)  # the errors of our compiled connection have no code
     return of_sqlite or (isinstance(error, OSError) and error.errno in NO_ROOM)
 
 
