@@ -6,7 +6,7 @@ import pytest
 
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.elle.checker import ListAppend, RwRegister
-from raftmon.driver.histories.operation import Operation
+from raftmon.driver.histories.operation import LAST_READS, Operation
 from tests.driver.checkers.making import FAIL, INFO, found, history, op
 from tests.driver.checkers.scenarios.transactions import LISTS, REGISTERS, txn
 
@@ -51,7 +51,7 @@ def test_planted_among_lists(scenario):
     result = ListAppend().check(planted(run, scenario))
     assert result.valid is Valid.NO
     assert found(result) == scenario.names
-    assert {operation.process for operation in result.counterexample.operations} <= {0, 1, 2, 3}
+    assert {operation.process for operation in result.counterexample.operations} <= {0, 1, 2, 3, LAST_READS.start}
 
 
 @pytest.mark.parametrize("scenario", REGISTERS, ids=lambda scenario: scenario.title)
