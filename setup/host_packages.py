@@ -86,7 +86,7 @@ def install_missing(machine: Machine, packages: MissingPackages, *, has_consent:
         if packages.required:
             install_packages(machine, list(packages.required), has_consent=has_consent)
         if FUSE in packages.wanted:
-            say("libfuse 3 is missing, so disk faults are not available; the package fuse3 provides it")
+            say("libfuse 3 is missing, so raftmon fetches it for the first disk fault; the package fuse3 provides it")
 
 
 def choose_python(machine: Machine) -> tuple[str, bool, bool]:

@@ -444,10 +444,12 @@ def advice(name: str, answer: ProbeResult, facts: Facts) -> str:
     if name == "kernel forwarding":
         return "nothing need be changed, but runs are faster as root, or with large socket buffers and --transparent"
     if name == "disk":
-        if answer.errno in (errno.EACCES, errno.EROFS):
-            return "run in a folder that you can write, or give --store one"
         return "free some space, or run in a folder on a faster disk with more room"
     if name == "store":
+        if answer.errno in (errno.EACCES, errno.EROFS, errno.ENOTDIR):
+            return "run in a folder that you can write, or give --store one"
+        if answer.errno in (errno.ENOSPC, errno.EDQUOT):
+            return "free some space, or give --store a folder with more room"
         return "a run makes a socket in its store: give --store a folder on a Linux file system"
     return ""
 
@@ -481,12 +483,12 @@ def examine(
     return findings + [_make_report(probe, asking(probe), facts) for probe in optional]
 
 
-def examine_store(store: Path, *, is_essential: bool) -> list[ProbeReport]:
+def examine_store(store: Path) -> list[ProbeReport]:
     """Try a store, or the folder in which it would be made. Return a report for each probe."""
     folder = next(filter(os.path.exists, (store.absolute(), *store.absolute().parents)))
-    probes = [HostProbe("disk", partial(_probe_disk, folder), essential=False)]
-    if folder.is_dir() and os.access(folder, os.W_OK):  # otherwise the first probe warns
-        probes.append(HostProbe("store", partial(_probe_store, folder), essential=is_essential))
+    probes = [HostProbe("store", partial(_probe_store, folder), essential=True)]
+    if folder.is_dir() and os.access(folder, os.W_OK):  # otherwise the store's probe fails
+        probes.insert(0, HostProbe("disk", partial(_probe_disk, folder), essential=False))
     return [_make_report(probe, ask(probe), Facts.read()) for probe in probes]
 
 

@@ -28,16 +28,13 @@ _MARKS = {"ok": "ok", "warning": "WARN", "failed": "FAIL", "skipped": "-"}
 def parser(options: CommandParser) -> None:
     options.share("json")
     options.add_store()
-    options.lists_given_options = True
 
 
 def main(arguments: argparse.Namespace) -> int:
     """Probe the machine and print the results. Return 0 if raftmon can run here, else 70."""
     if not is_linux():
         raise RaftmonError(NEEDS_LINUX)
-    # Without --store, the user's runs may still name another store.
-    of_store = examine_store(arguments.store, is_essential="--store" in arguments.given_options)
-    findings = [*examine(), *of_store, _check_compiled_modules()]
+    findings = [*examine(), *examine_store(arguments.store), _check_compiled_modules()]
     for chain in find_stale():
         why = f"{chain.name} of a killed monitor is in force"
         advice = f"remove it: {chain.removal()}"

@@ -1,6 +1,6 @@
 """Run raftmon's test scripts against a system, or check that an adapter or codec keeps its contract.
 
-Exit status: 0 if all tests passed or do not apply, 1 if one failed, else 2 if one was not set up or has no verdict.
+Exit status: 1 if a test failed, else 2 if one was not set up or has no verdict, or if none applied, else 0.
 
 raftmon test sanity restart
 raftmon test partition -k isolate-leader --server-flag=--pre-vote=false

@@ -21,6 +21,7 @@ from raftmon.driver.storage.run_folder import CONFIG, list_runs
 from raftmon.driver.trials.repeats import Policy, Repeats
 from raftmon.driver.trials.scheduling import side_by_side
 from raftmon.driver.trials.worker_process import TookTooLong, kept
+from raftmon.setup.binaries.libfuse import provide_libfuse
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID
 from raftmon.setup.process.limits import START_S
@@ -375,6 +376,8 @@ def play_once(attempt: Attempt, store: Path, call: str) -> AttemptResult:
     """
     scenario = attempt.loaded.scenario
     with_servers(scenario.system, attempt.server, {})  # installs them here, because the sandbox has no network
+    if scenario.disks:
+        provide_libfuse()
     request = AttemptRequest(
         where=attempt.loaded.where,
         version=attempt.version,

@@ -277,10 +277,7 @@ def _run_rounds(
     junit: Path | None = None,
     poll: Callable[[], None] | None = None,
 ) -> int:
-    """Run a command ``rounds`` times or until it fails, and return the exit status.
-
-    Each of several rounds has a numbered JUnit file, and ``junit`` gets all that have run.
-    """
+    """Run a command ``rounds`` times or until it fails, and return the exit status. ``junit`` gets all rounds."""
     all_rounds = ElementTree.Element("testsuites")
     for number in range(1, rounds + 1):
         if rounds > 1:
@@ -289,7 +286,7 @@ def _run_rounds(
         if junit is None:
             status = _run_child(command, poll)
         else:
-            with _collect_round(junit, number if rounds > 1 else None, all_rounds) as path:
+            with _collect_round(junit, all_rounds) as path:
                 status = _run_child([*command, f"--junit-xml={path}"], poll)
         if status != EXIT_VALID:
             return status
@@ -297,29 +294,19 @@ def _run_rounds(
 
 
 @contextlib.contextmanager
-def _collect_round(junit: Path, number: int | None, all_rounds: ElementTree.Element) -> Iterator[Path]:
-    """Yield the path to which pytest writes. Then add that file to ``all_rounds``, and write the JUnit files.
-
-    A round with a ``number`` gets its own file, and ``junit`` gets all rounds.
-    """
-    path = junit if number is None else junit.with_stem(f"{junit.stem}-{number}")
+def _collect_round(junit: Path, all_rounds: ElementTree.Element) -> Iterator[Path]:
+    """Yield the path to which pytest writes. Then add that file to ``all_rounds``, and write those to ``junit``."""
     JUNIT.refuse_foreign(junit)
-    JUNIT.refuse_foreign(path)
     with contextlib.suppress(OSError):  # as pytest does. write_whole reports a wrong place
         junit.parent.mkdir(parents=True, exist_ok=True)
-    if number is not None:
-        path.unlink(missing_ok=True)  # or an earlier command's file would count, if this round writes none
 
     with tempfile.NamedTemporaryFile(suffix=".xml") as file:  # pytest would leave half a file on a full disk
         try:
             yield Path(file.name)
         finally:
             with contextlib.suppress(ElementTree.ParseError):  # the round was killed
-                report = file.read()
-                all_rounds.extend(ElementTree.fromstring(report).iter("testsuite"))
-                write_whole(path, report)
-                if number is not None:
-                    write_whole(junit, ElementTree.tostring(all_rounds))
+                all_rounds.extend(ElementTree.fromstring(file.read()).iter("testsuite"))
+                write_whole(junit, ElementTree.tostring(all_rounds))
 
 
 def _await_interrupted(child: subprocess.Popen[bytes]) -> None:

@@ -46,6 +46,17 @@ class NotSetUp(AssertionError):
     """
 
 
+NEEDS_FUSE = "needs_fuse"
+"""The keyword, for ``-k``, of each test whose cluster has ``disks``."""
+
+
+class NoFuse(NotSetUp):
+    """The machine cannot give the nodes raftmon's disks. Another attempt would end in the same way."""
+
+    def __init__(self, missing: str, obstacle: str) -> None:
+        super().__init__(f"{missing}, because {obstacle}. To omit such tests, give -k 'not {NEEDS_FUSE}'")
+
+
 class Undecided(AssertionError):
     """The server was slower than the test waits, and promises no time. The test ends as unknown."""
 

@@ -23,7 +23,7 @@ import pytest
 
 from raftmon.driver.testing import options
 from raftmon.driver.testing.deadlines import PYTEST_TIMEOUT_S, find_timeout_s
-from raftmon.driver.testing.outcomes import BadVerdict, HasKnownBug, NeverEntered, RuleBroken
+from raftmon.driver.testing.outcomes import NEEDS_FUSE, BadVerdict, HasKnownBug, NeverEntered, NoFuse, RuleBroken
 from raftmon.driver.testing.relay import RELAY, RelayKind
 from raftmon.driver.testing.reports import annotate
 from raftmon.driver.testing.sandboxed import NO_SERVER, SandboxRunner, publish, run_here
@@ -136,7 +136,10 @@ def _add_circumstances(item: pytest.Item, error: BaseException) -> None:
 
 
 def _conclude(item: pytest.Item) -> None:
-    """End a directed test with a heal under the oracle of progress, and report crashes of removed members."""
+    """End a directed test with a heal under the oracle of progress, and report crashes of removed members.
+
+    Raises NoFuse if the test has passed without the power cut that it wanted.
+    """
     raft = getattr(item, "funcargs", {}).get("_steering")
     if raft is not None and raft.cluster.is_judged and not raft.has_recovered:
         from raftmon.driver.testing.callers import is_own_file
@@ -149,6 +152,20 @@ def _conclude(item: pytest.Item) -> None:
         from raftmon.driver.testing.features import report_parting_crashes
 
         report_parting_crashes(item.stash[_CLUSTER])
+    if raft is not None and raft.has_only_killed and _wants_disks(item):
+        from raftmon.setup.disks.disk import why_not
+
+        raise NoFuse("a kill stood in for the power cut, and cannot show a missing fsync", str(why_not()))
+
+
+def _wants_disks(item: pytest.Item) -> bool:
+    return next((bool(mark.kwargs["disks"]) for mark in item.iter_markers("cluster") if "disks" in mark.kwargs), False)
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Let ``-k`` select the tests that need FUSE."""
+    if _wants_disks(item):
+        item.extra_keyword_matches.add(NEEDS_FUSE)
 
 
 @pytest.hookimpl(optionalhook=True, tryfirst=True)

@@ -18,6 +18,7 @@ from raftmon.driver.testing.outcomes import (
     Ending,
     HasKnownBug,
     NeverEntered,
+    NoFuse,
     NotSetUp,
     RuleBroken,
     Sighting,
@@ -68,6 +69,7 @@ class Summary:
     decisive: OwnOutcome = field(default_factory=OwnOutcome)  # of the first phase with this ending
     fails_by_verdict: bool = False  # the run is invalid, and the test's own check did not fail
     is_unformed: bool = False  # the nodes never became one cluster
+    lacks_fuse: bool = False
     has_file_mistake: bool = False  # the TOML file does not fit the server
     sightings: list[Sighting] = field(default_factory=list)
     failed_request: str = ""  # see ``mark_failed_request``
@@ -128,6 +130,7 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
         "is_verdict": isinstance(error, BadVerdict),
         "breaks_rule": breaks_rule,
         "is_unformed": isinstance(error, NotFormed),
+        "lacks_fuse": isinstance(error, NoFuse),
         "has_file_mistake": isinstance(error, FileMistake),
         "failed_request": find_failed_request(error),
     }
@@ -319,6 +322,7 @@ def summarize(reports: Sequence[Any]) -> Summary:
         summary.notes += phase["notes"]
         summary.sightings += [Sighting(*values) for values in phase.get("sightings", ())]
         summary.is_unformed |= phase.get("is_unformed", False)
+        summary.lacks_fuse |= phase.get("lacks_fuse", False)
         summary.has_file_mistake |= phase.get("has_file_mistake", False)
         summary.failed_request = phase.get("failed_request") or summary.failed_request
         summary.crashes += phase.get("crashes", ())

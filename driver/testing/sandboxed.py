@@ -81,6 +81,7 @@ def _prepare(item: pytest.Item) -> int:
 
     from raftmon.driver.testing.kept_runs import compact_abandoned
     from raftmon.driver.testing.start import fetch_server
+    from raftmon.setup.binaries.libfuse import provide_libfuse
 
     for module in _PRELOADED:
         import_module(module)
@@ -95,6 +96,8 @@ def _prepare(item: pytest.Item) -> int:
         sandbox.keep_visible(Path(store))
         compact_abandoned(Path(store))
     item.stash[NO_SERVER] = fetch_server(str(options["system"]), options["server"])
+    if options.get("disks"):
+        provide_libfuse()
     return int(options["attempts"])
 
 
@@ -203,7 +206,7 @@ class SandboxRunner:
 
         summary = summarize(attempt.reports)
         is_repeated = summary.ending in UNDECIDED and len(self.earlier_attempts) + 1 < self._attempts
-        is_repeated &= not summary.is_unformed
+        is_repeated &= not (summary.is_unformed or summary.lacks_fuse)
         self._failed_requests.append(summary.failed_request)
         if summary.ending in UNDECIDED and not is_repeated and self._has_always_failed_alike():
             fail_by_repetition(attempt.reports, len(self._failed_requests))

@@ -93,6 +93,8 @@ def _format_untested(summaries: Summaries, left_out: str) -> Iterator[str]:
     for test, summary in summaries.items():
         if summary.ending is Ending.NOT_APPLICABLE:
             by_reason[_HINT_FOR_ADAPTERS.sub("", _first_line(summary))].append(test)
+        elif summary.lacks_fuse and summary.ending in UNDECIDED:
+            by_reason[_first_line(summary)].append(test)
         elif summary.ending in UNDECIDED:
             by_reason[f"no result ({summary.ending})"].append(test)
 

@@ -21,7 +21,7 @@ from raftmon.driver.run.cluster.plan import ClusterPlan, record_declarations
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.system_title import list_settings
 from raftmon.driver.testing.observed_cluster import ObservedCluster
-from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.outcomes import NoFuse, not_applicable
 from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, why_not_steerable
 from raftmon.monitor.control.possible_rules import check_rules
 from raftmon.monitor.rules.script_options import parse_rule_options
@@ -59,6 +59,8 @@ _PLUGIN_OPTIONS = (
 )
 _OWN_FIELDS = ("server", "server_flags")
 """The adapter's options that config.json has beside ``options``."""
+IF_POSSIBLE = "if possible"
+"""A value of the option ``disks``: a directed test that can also find a bug by a kill starts even without FUSE."""
 _RECORDED_FIELDS = ("system", "seed", "rules", "scripts", "rule_options", "codecs", "disks", "start_timeout_s")
 """The fields of ClusterOptions that config.json has under the same name."""
 _LONGEST_NAME = 100
@@ -115,7 +117,7 @@ def plan_cluster(options: Mapping[str, Any]) -> ClusterPlan:
         scripts=scripts,
         rule_options=rule_options,
         codecs=codecs,
-        disks=bool(options.get("disks")),
+        disks=not disk.why_not() if options.get("disks") == IF_POSSIBLE else bool(options.get("disks")),
         system=options["system"],
         system_options=record_options(adapter, adapter_options),
         start_timeout_s=start_s,
@@ -165,7 +167,7 @@ def prepare_cluster(
 ) -> ObservedCluster:
     """Return a cluster that is not started yet. Unless it is given one, it gets a new folder in ``store/SCRIPT-TEST``.
 
-    Raises InputError. Ends the test as not applicable if the option ``unless`` or the machine rules it out.
+    Raises InputError, and NoFuse. Ends the test as not applicable if the option ``unless`` rules it out.
     """
     plan = plan_cluster(options)
     if options.get("needs_registers") and not has_registers(options["system"]):
@@ -173,7 +175,7 @@ def prepare_cluster(
     if (unless := options.get("unless")) and (reason := unless(plan.adapter)):
         not_applicable(reason)
     if plan.options.disks and (reason := disk.why_not()):
-        not_applicable(reason)
+        raise NoFuse("the nodes got no simulated disks", reason)
 
     name = re.sub(r"[^\w.-]+", "-", f"{script}-{test}")[:_LONGEST_NAME].strip("-")
     folder = folder or RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders

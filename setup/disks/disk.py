@@ -24,6 +24,7 @@ from typing import Any
 
 import orjson
 
+from raftmon.setup.disks.libfuse import load_libfuse
 from raftmon.setup.disks.pages import GRAVEYARD, CutShare
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.forking import start_program
@@ -158,14 +159,21 @@ _ANSWER_S = 30.0
 _NOISE = "Ignoring invalid max threads value"  # libfuse 3.14 prints this about its own default
 
 
+def has_fuse_device() -> bool:
+    """Whether this process can open /dev/fuse. A container may have the device's file on a kernel without FUSE."""
+    try:
+        os.close(os.open("/dev/fuse", os.O_RDWR))
+    except OSError:
+        return False
+    return True
+
+
 def why_not() -> str | None:
     """Return what is missing to serve a disk on this machine, or None."""
+    if not has_fuse_device():
+        return "/dev/fuse cannot be opened (load the kernel module fuse, or give the container --device /dev/fuse)"
     try:
-        os.close(os.open("/dev/fuse", os.O_RDWR))  # a container may have the device's file on a kernel without FUSE
-    except OSError:
-        return "/dev/fuse cannot be opened (load the kernel module fuse, or give the container the device)"
-    try:
-        import mfusepy  # noqa: F401
+        load_libfuse()
     except ImportError:
         return "the Python package mfusepy is missing"
     except OSError as error:

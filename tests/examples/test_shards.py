@@ -47,6 +47,7 @@ def test_a_bug_in_one_group_is_named_with_that_group(tmp_path, layout):
 def test_a_directed_test_does_not_apply_to_keys_in_several_groups(tmp_path):
     ended = raftmon("test", "raft", "--system", SYSTEM, "-k", "no_vote_for_longer_older_log", cwd=tmp_path)
     assert "not applicable" in ended.stdout, ended.stdout + ended.stderr
+    assert ended.returncode == 2, "nothing was tested"
     assert "the keys are spread over 3 Raft groups" in " ".join(ended.stdout.split())
 
 

@@ -13,7 +13,7 @@ from _pytest import runner
 
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.util.cache import cache_home
-from tests.support.machine import can_use_compiled_modules, has_namespaces, has_program, is_host_root
+from tests.support.machine import can_use_compiled_modules, has_fuse, has_namespaces, has_program, is_host_root
 
 NEED_NAMESPACES = ("net", "sandbox", "servers")
 NOT_FAST = (*NEED_NAMESPACES, "browser", "slow")
@@ -61,6 +61,8 @@ def pytest_runtest_setup(item):
         pytest.skip("needs a C compiler and Python's headers, and no RAFTMON_INTERPRETED")
     if item.get_closest_marker("root") and not is_host_root():
         pytest.skip("needs the host's root")
+    if any(marker.kwargs.get("disks") for marker in item.iter_markers("cluster")) and not has_fuse():
+        pytest.skip("needs FUSE")
     for marker in item.iter_markers("programs"):
         if missing := [name for name in marker.args if not has_program(name)]:
             pytest.skip(f"needs {' and '.join(missing)}")

@@ -8,6 +8,7 @@ import re
 import time
 from pathlib import Path
 
+from raftmon.setup.binaries.libfuse import LIBFUSE
 from raftmon.setup.binaries.recipes import NEWEST, RECIPES
 from raftmon.setup.binaries.sources import ARCHITECTURES, PINS, DebianPackages
 from raftmon.setup.binaries.toolchains import TOOLCHAINS
@@ -20,7 +21,7 @@ def list_pinned() -> dict[DebianPackages, str]:
     """Return the packages to pin, with the release that they must be (empty: any)."""
     pinned = [recipe for recipe in RECIPES if recipe.version != NEWEST]
     servers = {recipe.fetch: recipe.version for recipe in pinned if isinstance(recipe.fetch, DebianPackages)}
-    return servers | dict.fromkeys(TOOLCHAINS, "")
+    return servers | dict.fromkeys((*TOOLCHAINS, LIBFUSE), "")
 
 
 def is_release(files: dict[str, str], version: str) -> bool:

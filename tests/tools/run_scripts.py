@@ -5,8 +5,9 @@ import os
 import subprocess
 import sys
 
+from raftmon.driver.testing.outcomes import NEEDS_FUSE
 from raftmon.setup.binaries.servers import own_versions
-from tests.support.machine import has_namespaces
+from tests.support.machine import has_fuse, has_namespaces
 from tests.tools.fetch_servers import get_record_path
 
 
@@ -27,6 +28,9 @@ def main(scripts: list[str]) -> int:
     for script in scripts:
         # On a busy machine, a step may miss its moment. Only undecided tests are repeated, and the output says so.
         options = ["--attempts", "6", "--verbose", "--store", ".cache/test-store"]
+        if os.environ.get("CI") != "true" and not has_fuse():
+            print("SKIPPED the tests of disks: this machine has no FUSE")
+            options += ["-k", f"not {NEEDS_FUSE}"]
         if status := subprocess.call([sys.executable, "-m", "raftmon", "test", script, *options]):
             return status
     return 0

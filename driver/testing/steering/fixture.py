@@ -62,7 +62,7 @@ class TestRaft(SteeredNetwork):
 
     ``nodes`` has the leader first. ``term`` is the leader's term, and ``index`` the last entry of all logs.
     ``needs_greeting`` is whether a node may send nothing on a new connection until its peer has responded.
-    ``keys`` are the results of ``new_key``.
+    ``keys`` are the results of ``new_key``. ``has_only_killed`` is whether a ``crash`` lacked disks for a power cut.
     """
 
     __test__ = False
@@ -84,6 +84,7 @@ class TestRaft(SteeredNetwork):
         self._gone: set[str] = set()
         self._listeners_at_crash: dict[str, int] = {}
         self._power_cuts: list[NodeLostPower] = []
+        self.has_only_killed = False
 
     @property
     def leader(self) -> str:
@@ -622,6 +623,8 @@ class TestRaft(SteeredNetwork):
         FaultInjector(inner).inject("kill", node, host=False)
         if self.cuts_power:
             cut_disk(self, node, CutShare(0.0, 0.0))
+        elif POWER_CUT in hooks(inner.adapter).survives:
+            self.has_only_killed = True
         inner.start(node)
         return "power cut" if self.cuts_power else "crash"
 

@@ -75,7 +75,8 @@ def test_each_outcome(tmp_path, cas, outcome, status, reason):
     system = ("--system", "./odd.py", "--server", with_server("etcd", None, {})["server"]) if cas else ()
     done, run = run_test(tmp_path, *ONE_NODE, *system)
 
-    assert done.returncode == status, done.stdout + done.stderr
+    # A session in which no test applied has tested nothing, although its run has no anomaly.
+    assert done.returncode == (2 if outcome == "not applicable" else status), done.stdout + done.stderr
     assert f"   {outcome}   " in done.stdout
     verdict = VERDICT_BY_STATUS.get(status, "unknown")
     answers = assert_verdict_everywhere(run, verdict, *([reason] if status else []))

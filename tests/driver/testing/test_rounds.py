@@ -1,4 +1,4 @@
-"""With ``--repeat``, each round has a numbered JUnit file, and the named file has all rounds."""
+"""With ``--repeat``, the JUnit file has each round once."""
 
 from pathlib import Path
 from xml.etree import ElementTree
@@ -39,7 +39,7 @@ def test_the_named_file_has_all_rounds(tmp_path, run_rounds, endings):
     (tmp_path / "out.xml").write_text(REPORT.format("earlier"))
     run_rounds(*endings)
     assert list_cases(tmp_path / "out.xml") == endings
-    assert [list_cases(file) for file in sorted(tmp_path.glob("out-*.xml"))] == [[ending] for ending in endings]
+    assert [file.name for file in tmp_path.iterdir()] == ["out.xml"]
 
 
 def test_an_interrupted_round_counts(tmp_path, run_rounds):
@@ -48,15 +48,13 @@ def test_an_interrupted_round_counts(tmp_path, run_rounds):
     assert list_cases(tmp_path / "out.xml") == ["passed", "interrupted"]
 
 
-def test_the_file_of_an_earlier_command_does_not_count(tmp_path, run_rounds):
-    (tmp_path / "out-2.xml").write_text(REPORT.format("earlier"))
+def test_a_killed_round_keeps_the_earlier_ones(tmp_path, run_rounds):
     assert run_rounds("passed", "killed") == 1
     assert list_cases(tmp_path / "out.xml") == ["passed"]
 
 
-@pytest.mark.parametrize("name", ["out.xml", "out-2.xml"])
-def test_a_foreign_file_stays(tmp_path, run_rounds, name):
-    (tmp_path / name).write_text("<project/>")
-    with pytest.raises(InputError, match=f"{name} is there already"):
+def test_a_foreign_file_stays(tmp_path, run_rounds):
+    (tmp_path / "out.xml").write_text("<project/>")
+    with pytest.raises(InputError, match=r"out\.xml is there already"):
         run_rounds("passed", "passed", "passed")
-    assert (tmp_path / name).read_text() == "<project/>"
+    assert (tmp_path / "out.xml").read_text() == "<project/>"

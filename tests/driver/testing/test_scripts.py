@@ -65,7 +65,7 @@ def test_partition_fails_on_redis_for_lost_writes(tmp_path: Path):
     (next_command,) = re.findall(r"next: raftmon (.*)", output)
     assert "root cause" in raftmon(tmp_path, next_command, 1)
 
-    assert "not applicable" in raftmon(tmp_path, "test restart --system redis -k kill-all", 0)
+    assert "not applicable" in raftmon(tmp_path, "test restart --system redis -k kill-all", 2)
     assert list(list_runs(tmp_path / "store")), "the run of a failed test outlives the next invocation"
 
 

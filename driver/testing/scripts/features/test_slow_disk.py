@@ -25,10 +25,10 @@ OVERTAKING_WRITES = 10
 
 
 def find_obstacle(adapter):
-    return disk.why_not() if isinstance(adapter, Leader) else "a node does not report its term (capability Leader)"
+    return None if isinstance(adapter, Leader) else "a node does not report its term (capability Leader)"
 
 
-pytestmark = mark_event("slow disk", find_obstacle, features=["members"], disks=not disk.why_not())
+pytestmark = mark_event("slow disk", find_obstacle, features=["members"], disks=True)
 
 
 def add_learner(adapter, leader, spare, timeout_s):

@@ -37,7 +37,7 @@ from raftmon.driver.testing.steering.messages import Message
 from raftmon.setup.disks import disk
 from raftmon.setup.disks.pages import CutShare
 
-pytestmark = pytest.mark.cluster(nodes=3, disks=not disk.why_not(), thorough=True)
+pytestmark = pytest.mark.cluster(nodes=3, disks=True, thorough=True)
 
 _STALLED_TIMEOUTS = 4
 """A stalled sync outlasts a membership change and an election."""
@@ -80,7 +80,7 @@ def _stall_store(raft: TestRaft, follower: str) -> bool:
         return bool(raft.within(count_syncs, raft.quiet_s))
 
 
-@pytest.mark.cluster(unless=lambda adapter: lacks_members(adapter) or disk.why_not())
+@pytest.mark.cluster(unless=lacks_members)
 def test_unapplied_removal_counts(raft: TestRaft) -> None:
     """A node that knows that a removal is committed counts no vote of that member, even if its store lags (4.1)."""
     leader, follower, removed = raft.nodes
@@ -115,7 +115,7 @@ def _is_blocked(raft: TestRaft, follower: str, snapshot: Message) -> bool:
 
 
 @pytest.mark.cluster(
-    unless=lambda adapter: lacks_snapshots(adapter) or lacks_transfer(adapter) or disk.why_not(),
+    unless=lambda adapter: lacks_snapshots(adapter) or lacks_transfer(adapter),
     configure=with_early_snapshots,
 )
 def test_timeout_now_during_snapshot(raft: TestRaft) -> None:
@@ -186,7 +186,7 @@ def _crash_in_sync(raft: TestRaft, follower: str, number: int) -> bool:
 
 
 def _lacks_crashes(adapter: object) -> str | None:
-    return why_not_survived(adapter, CRASH) or disk.why_not()
+    return why_not_survived(adapter, CRASH)
 
 
 @pytest.mark.cluster(

@@ -1,7 +1,7 @@
 """Persistence (3.8): term, vote and log are on the disk before a node acts on them.
 
 Each test stops a node as its message passes the monitor, and then cuts its power. The node is only killed if the system
-does not promise to survive power cuts, or if the machine has no FUSE.
+does not promise to survive power cuts. Without FUSE it is killed too, but the test is then broken or not set up.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
     require_late_delivery,
     require_pre_vote,
 )
+from raftmon.driver.testing.start import IF_POSSIBLE
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
@@ -40,7 +41,7 @@ def _why_not_restartable(adapter: object) -> str | None:
     return why_not_survived(adapter, CRASH)
 
 
-pytestmark = pytest.mark.cluster(nodes=3, disks=not disk.why_not(), unless=_why_not_restartable, thorough=True)
+pytestmark = pytest.mark.cluster(nodes=3, disks=IF_POSSIBLE, unless=_why_not_restartable, thorough=True)
 
 _SLOW_WRITE_MS = 60
 _ENOUGH_RESPONSES = 3  # the first ones may belong to earlier requests
