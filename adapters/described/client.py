@@ -20,7 +20,7 @@ from raftmon.adapters.described.patterns import VAGUE_FAILURE, format_line, remo
 from raftmon.adapters.described.templates import Words, fill
 from raftmon.adapters.described.transports import RequestTemplate, ServerResponse
 from raftmon.setup.topology import Host
-from raftmon.setup.util.marked_values import find_marked, mark_value
+from raftmon.setup.util.marked_values import find_broken_mark, find_marked, mark_value
 from raftmon.setup.util.waiting import attempt
 
 _SHOWN_CHARACTERS = 200
@@ -35,7 +35,7 @@ class ClientProtocol:
     """The requests ``put``, ``get`` and ``cas``, and the patterns that classify their responses.
 
     ``other_status``, ``outranked`` and ``unseen_status`` are those of ``FileReport``. The first response that is
-    doubted for its status is quoted in the ``doubt_file``.
+    doubted for its status or for lacking a value is quoted in the ``doubt_file``.
     """
 
     requests: Mapping[str, RequestTemplate]
@@ -161,11 +161,16 @@ class DescribedClient:
             other_key, value = marks[0]
             return f"the value {_parse_value(value)} of {other_key.decode(errors='replace')}"
 
+        if self._protocol.is_success(response) and (broken := find_broken_mark(response.text)):
+            return f"damaged: {broken}"
+
         self._leader = None
         if self._protocol.matches("missing", response) and self._protocol.has_unseen_status(response):
             raise Definite(self._report_status(operation, response))
-        quoted = self._quote(operation, response)
-        raise Definite(f"{quoted}, which has no value and matches neither missing nor not_leader")
+        reason = f"{self._quote(operation, response)}, which has no value and matches neither missing nor not_leader"
+        if self._protocol.is_success(response):  # the server may have invented a value
+            self._keep_doubt(reason)
+        raise Definite(reason)
 
     def write(self, key: str, value: Any) -> None:
         """Write the value, marked with its key."""
@@ -216,10 +221,13 @@ class DescribedClient:
         inferred = format_line("failed", self._protocol.other_status)
         reason = f"{self._quote(operation, response)}, which matches the inferred {inferred}"
         reason += ": set failed if this is a success"
+        self._keep_doubt(reason)
+        return reason
+
+    def _keep_doubt(self, reason: str) -> None:
         if self._protocol.doubt_file is not None:
             with contextlib.suppress(OSError), self._protocol.doubt_file.open("x", encoding="utf-8") as file:
                 file.write(reason)
-        return reason
 
     def _require_success(self, operation: str, response: ServerResponse) -> None:
         if self._protocol.is_acknowledgement(response):

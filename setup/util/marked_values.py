@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator
 
 _MARKED = re.compile(rb"rm((?:[0-9a-f]{2})*)x((?:[0-9a-f]{2})+)z")
+_BROKEN_MARK = re.compile(r"\brm[0-9a-f]+x[0-9a-f]+z\b")
 _BASE64 = re.compile(rb"[A-Za-z0-9+/_-]{10,}")
 _HEX = re.compile(rb"(?:[0-9a-fA-F]{2}){8,}")
 _BYTE_LIST = re.compile(rb"\[\d{1,3}(?:, ?\d{1,3}){7,}\]")
@@ -28,6 +29,12 @@ def find_marked(data: bytes, encodings: int = _MAX_ENCODINGS) -> list[tuple[byte
     if pairs or not encodings:
         return pairs
     return [pair for part in _decode_parts(data) for pair in find_marked(part, encodings - 1)]
+
+
+def find_broken_mark(text: str) -> str:
+    """Return a word with the shape of a marked value, or "". Ask only if ``find_marked`` has found none."""
+    match = _BROKEN_MARK.search(text)
+    return "" if match is None else match[0]
 
 
 def _decode_parts(data: bytes) -> Iterator[bytes]:

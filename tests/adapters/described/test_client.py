@@ -147,7 +147,12 @@ def test_a_client_that_stays_at_its_node_sends_no_probe_and_follows_no_refusal(a
 
 @pytest.mark.parametrize(
     ("response", "value"),
-    [((200, f"<{mark_value('k', 5)}>"), 5), ((404, ""), None), ((200, mark_value("j", 5)), "the value 5 of j")],
+    [
+        ((200, f"<{mark_value('k', 5)}>"), 5),
+        ((200, "rm6b9x35z"), "damaged: rm6b9x35z"),
+        ((404, ""), None),
+        ((200, mark_value("j", 5)), "the value 5 of j"),
+    ],
 )
 def test_a_read_returns_what_the_response_has(answering, response, value):
     client, _ = answering(response)

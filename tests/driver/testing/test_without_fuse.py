@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import sys
 from pathlib import Path
 from types import SimpleNamespace
@@ -20,7 +21,7 @@ MY_RAFT = Path(__file__).parents[3] / "examples" / "my-raft" / "my-raft.toml"
 def test_a_prevented_power_cut_is_not_set_up_at_once_and_can_be_omitted(tmp_path, monkeypatch):
     (tmp_path / "mfusepy.py").write_text("raise ImportError")
     monkeypatch.setenv("PYTHONPATH", os.pathsep.join(filter(None, [str(tmp_path), os.environ.get("PYTHONPATH")])))
-    selection = "own_term_is_durable or power-cut-of-leader"
+    selection = "test_own_term_is_durable or power-cut-of-leader"
     command = ("test", "restart", "raft", "--system", MY_RAFT)
     done = raftmon(*command, "-k", selection, "--json", cwd=tmp_path, timeout=300)
 
@@ -28,7 +29,7 @@ def test_a_prevented_power_cut_is_not_set_up_at_once_and_can_be_omitted(tmp_path
     tests = json.loads(done.stdout)["tests"]
     assert [test["outcome"] for test in tests] == ["not set up"] * 2
     assert all("-k 'not needs_fuse'" in test["messages"][0] for test in tests), done.stderr
-    assert "-k 'not needs_fuse'" not in "".join(line for line in done.stderr.splitlines() if "was repeated" in line)
+    assert "cannot show a missing fsync, because" not in "".join(re.findall("was repeated: .*", done.stderr))
 
     listed = raftmon(*command, "--list", "-k", f"({selection} or kill-leader) and not needs_fuse", cwd=tmp_path).stdout
     assert "kill-leader" in listed
