@@ -23,6 +23,7 @@ from raftmon.driver.quantities import counted
 from raftmon.driver.run.cluster.first_act import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, select
 from raftmon.driver.run.faults.nodes import KillFault, NodeFault, Restart, kill_node
+from raftmon.setup.binaries.libfuse import provide_libfuse
 from raftmon.setup.disks.disk import DiskBehaviour, why_not
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import InputError, RaftmonError
@@ -355,6 +356,7 @@ def bit_flip(name: str, node: str, file: str, byte: int | None, peers: bool | No
 class _OnDisks(NodeFault):
     def available(self, target: Target) -> str | None:
         """See ``Fault``. The machine must support raftmon's filesystem, and the cluster must have nodes."""
+        provide_libfuse()  # the plan of a run asks first, outside the sandbox
         return super().available(target) or why_not()
 
 
