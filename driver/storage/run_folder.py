@@ -61,7 +61,10 @@ _OWN_FILE = re.compile(
     r"(config|plan|monitor|facts|results|live|heads|scene|derived)\.json|(events|history|stores)\.jsonl|packets\.pcapng|report\.html|"
     r"applications\.jsonl|messages\.sqlite(-wal|-shm)?|(typed|trace)\.txt|monitor\.sock"
 )
-_WORKING_FILE = re.compile(r"monitor(-config\.json|\.log)|(monitor|heads)\.tmp|messages\.(wanted|sqlite-journal)")
+_WORKING_FILE = re.compile(
+    r"monitor(-config\.json|\.log)|(monitor|heads)\.tmp|messages\.(wanted|sqlite-journal)|"
+    r"(other-status|outranked-patterns|unseen-status|doubted-response)\.txt"
+)
 _NAME = re.compile(r"[^\s./-](?:[^/]{0,98}[^\s/])?")
 """One path component that is neither hidden nor an option, nor begins or ends with a blank."""
 _NAME_BYTES = 255

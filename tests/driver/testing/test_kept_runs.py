@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.adapters import file_check
 from raftmon.driver.analysis.exports.archive import pack
 from raftmon.driver.storage.run_folder import REPLACEABLE, RunFolder, list_runs
 from raftmon.driver.testing.kept_runs import (
@@ -51,6 +52,14 @@ def test_a_marked_run_is_removed_and_counted_although_it_was_read(tmp_path, is_f
     assert line.startswith("removed 1 run of an earlier raftmon test")
     assert not list(tmp_path.iterdir())
     assert not list(remove_replaceable(tmp_path).describe())
+
+
+@pytest.mark.parametrize("name", [value for name, value in vars(file_check).items() if name.endswith("_FILE")])
+def test_what_the_check_of_a_toml_file_has_written_is_not_the_users(tmp_path, name):
+    run = make_run(tmp_path)
+    (run / name).write_text("status")
+    seal(RunFolder(run))
+    assert remove_replaceable(tmp_path).removed == 1
 
 
 def test_the_runs_of_an_invocation_stay_until_it_has_ended(tmp_path):
