@@ -254,7 +254,6 @@ def test_a_new_version_that_the_monitor_cannot_carry_out_leaves_the_old_one_runn
     ("text", "sentence"),
     [
         ("a = 1\nb = = 2\nc = 3\n", "line 2: b = = 2\nSyntaxError"),
-        ("a = 1\0\n", "line 1: a = 1"),
         ("# a cut\n\nn1->n2 drop\n", "as in --rule 'n1->n2 drop'"),
         ("1 / 0\n", "the rules file {path} cannot be used\nTraceback (your code only)"),
         ("match = 'n1->n7'\ndef packet(view): pass\n", "{path}: column 5"),

@@ -124,7 +124,7 @@ def test_odd_histories_are_drawn_all_the_same(operations):
 
 
 def test_a_page_that_cannot_be_written_is_bad_input(tmp_path):
-    with pytest.raises(InputError, match="--html"):
+    with pytest.raises(InputError, match=r"page\.html cannot be written"):
         write_page(history(), [], tmp_path / "missing" / "page.html")
     write_page(history(), [], tmp_path / "page.html")
     assert (tmp_path / "page.html").read_text().startswith("<!doctype html>")
