@@ -11,6 +11,7 @@ import re
 import select
 import signal
 import sys
+import threading
 import time
 import warnings
 from collections.abc import Iterator, Sequence
@@ -163,11 +164,29 @@ class SandboxRunner:
         """Wait for the end of the test's last attempt, and return its reports."""
         try:
             while (reports := self.advance()) is None:
-                select.select([self], [], [], self.seconds_left)
+                self._await_message()
         except BaseException:
             self.abandon(_GRACE_S)
             raise
         return reports
+
+    def _await_message(self) -> None:
+        """Wait for the test or its deadline. Only meanwhile is SIGTERM handled, so that no fork inherits that."""
+        is_main_thread = threading.current_thread() is threading.main_thread()
+        with contextlib.ExitStack() as stack:
+            if is_main_thread and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
+                signal.signal(signal.SIGTERM, self._terminate)
+                stack.callback(signal.signal, signal.SIGTERM, signal.SIG_DFL)
+            select.select([self], [], [], self.seconds_left)
+
+    def _terminate(self, number: int, _frame: object) -> None:
+        """Free the space that the test's nodes have preallocated, and then let the signal end pytest."""
+        signal.signal(number, signal.SIG_DFL)
+        try:
+            self.abandon(0)
+        finally:
+            signal.raise_signal(number)
+        os._exit(128 + number)  # the first process of a container survives its own signal
 
     def close(self) -> None:
         """End the sandbox that was kept for a next test, which stops and judges its shared cluster."""

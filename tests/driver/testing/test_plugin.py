@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 from markupsafe import escape
 
 from raftmon.adapters.registry import with_server
+from raftmon.testing import eventually
 from tests.tools.leftovers import added, take
 
 pytestmark = pytest.mark.servers
@@ -147,6 +149,20 @@ def test_a_test_that_fails_keeps_its_run_and_says_where(tmp_path: Path):
     logs = [file.stat() for file in kept.glob("nodes/**/*.wal")]
     assert logs
     assert sum(512 * log.st_blocks for log in logs) < sum(log.st_size for log in logs) / 10, "zeros take no room"
+
+
+def test_sigterm_to_pytest_frees_what_the_nodes_reserved(tmp_path: Path):
+    text = "import signal\ndef test_waits(cluster):\n    open('started', 'w').close()\n    signal.pause()\n"
+    (tmp_path / "test_theirs.py").write_text(text)
+    command = [sys.executable, "-m", "pytest", "-q", "--server", with_server("etcd", None, {})["server"]]
+    with subprocess.Popen(command, cwd=tmp_path) as process:
+        try:
+            eventually((tmp_path / "started").exists, "the test's start", 120)
+        finally:
+            process.terminate()
+    assert process.returncode == -signal.SIGTERM
+    logs = [file.stat() for file in tmp_path.glob("store/**/*.wal")]
+    assert sum(512 * log.st_blocks for log in logs) < sum(log.st_size for log in logs) / 10
 
 
 def test_the_report_of_a_test_that_fails_shows_the_anomaly(tmp_path: Path):
