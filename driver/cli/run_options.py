@@ -114,8 +114,8 @@ def add_run_options(options: CommandParser) -> None:
     options.add("--strict", "an exception in your rules ends the run")
     options.add(
         "--allow-crash",
-        "accept nodes that end by themselves, and a cluster that does not come back (default: invalid where the "
-        "system promises to survive the faults)",
+        "accept nodes that end by themselves, fail in a graceful stop or do not serve again (default: invalid where "
+        "the system promises to survive the faults)",
     )
     options.group("monitor and record")
     options.add("--seed N", "random seed (default: random; -v and the report name it)")

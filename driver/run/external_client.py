@@ -23,6 +23,7 @@ from raftmon.driver.run.applications.users import find_user
 from raftmon.driver.run.client_traffic import capture_clients, read_connection_waits, write_traffic_history
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.early_end import EarlyEnd
+from raftmon.driver.run.cluster.health import await_recovery, note_processes
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.worker import HEAL_S, FaultWorkers
 from raftmon.driver.run.interruption import OutOfTime, get_interruption
@@ -74,9 +75,10 @@ class OwnProgram:
                 cluster.revive()
 
         facts.faults = [record.to_json() for record in workers.records]
+        if not (facts.interrupted or facts.out_of_space):
+            await_recovery(cluster, facts, plan.config.op_timeout_s, self._say)
         facts.deaths += cluster.deaths()
-        facts.stayed_down = cluster.stayed_down()
-        facts.running = list(cluster.alive())
+        note_processes(cluster, facts)
         return partial(self._finish, plan, cluster.endpoints)
 
     def _spawn(self, cluster: Cluster) -> None:

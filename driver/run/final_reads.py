@@ -265,8 +265,9 @@ def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = No
     if hashes is None or not nodes:
         return
 
-    # An added member is compared if it responds. A test may leave it halted, and still compare the first nodes.
-    nodes = [node for node in nodes if node in cluster.topology.nodes or _query_revision(hashes, node, timeout_s)]
+    # A test may leave an added member halted, and still compare the first nodes.
+    running = {name for name in cluster.alive() if not cluster.stopped(name)}
+    nodes = [node for node in nodes if node in cluster.topology.nodes or node.name in running]
     states, call_ns = _query_steady_states(hashes, inspect, nodes, timeout_s)
     if not call_ns:
         return

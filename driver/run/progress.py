@@ -11,7 +11,7 @@ PHASES = {
     "healing": "at most 60 s for the faults, then the operations' timeout",
     "stopping clients": "at most the operations' timeout",
     # 20 s for a leader, 15 s after rules were lifted, 15 s for the reads and 10 s for the stores
-    "final reads": "at most 60 s, plus --start-timeout after restarts",
+    "final reads": "at most 60 s, plus --start-timeout for late nodes",
     STOPPING_AND_DECODING: "at most 90 s, plus the time to decode a long run",
     STOPPING: "at most 90 s, plus the time to save a long run's records",
     "judging": "at most 60 s for each checker and 200,000 operations",

@@ -116,12 +116,14 @@ class ScenarioExecution:
             "nodes": self.scenario.nodes,
             "seed": self.request.seed,
             "peers": self.request.peers,
+            "start_timeout_s": self.request.start_timeout_s,
+            "scripts": self.scenario.rules,
         }
 
     def create_folder(self) -> RunFolder:
         """Create the run's folder, with its ``config.json``."""
         request = self.request
-        config = {
+        config: dict[str, Any] = {
             "config": {**self.run_config(), "server": request.version},
             "scenario": self.scenario.name,
             "where": self._loaded.where,
@@ -129,6 +131,8 @@ class ScenarioExecution:
             "control": request.is_control,
             "call": request.call,
         }
+        if self.scenario.documented:  # it shows an anomaly that the system allows
+            config["promises"] = {}
         folder = RunFolder.create(Path(request.store), f"reproduce-{self.scenario.name}")
         folder.save_config(config)
         return folder

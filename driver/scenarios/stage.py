@@ -11,12 +11,22 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members, Native
+from raftmon.driver.analysis.anomalies.evidence import RECOVERY
+from raftmon.driver.analysis.applications.verdict import check_applications
+from raftmon.driver.analysis.results.recovery import ABOUT_NODES
+from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import outages
-from raftmon.driver.analysis.results.verdict import check_history, run_checkers
-from raftmon.driver.analysis.results.wire import new_violations
-from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.analysis.results.verdict import check_history, check_nodes, run_checkers
+from raftmon.driver.analysis.results.wire import Invariants, new_violations
+from raftmon.driver.checkers.base import ABOUT_APPLICATIONS, Result, Valid, combine
+from raftmon.driver.checkers.registry import checker_kinds
+from raftmon.driver.checkers.selection import checkers_for
+from raftmon.driver.checkers.stores_agree import StoresAgree
+from raftmon.driver.checkers.wire.checker import Wire
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.health import await_recovery, has_lasting_rules, note_processes
 from raftmon.driver.run.faults.base import Effect, Unavailable
 from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.run.faults.schedule import with_whole_paths
@@ -25,6 +35,7 @@ from raftmon.driver.run.final_reads import ask_stores, read_back
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.testing.clients_fixture import TestClients
 from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.judging import complete_facts
 from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.recorded_client import RecordedClient
 from raftmon.driver.workloads.registry import workload as make_workload
@@ -167,6 +178,7 @@ class Stage:
         faults = with_whole_paths(faults, self._scenario_folder)
         with self.clients.working(workload, **{"at_least": 0, **options}):
             records = FaultWorkers.run_schedule(self.inner, faults, seconds, seed or self._seed)
+        self.cluster.activity.faults += records  # they may excuse a node in ``broken``
         return [record.effect.sentence for record in records if record.effect is not None]
 
     def read_back(self, workload: str | None = None) -> None:
@@ -175,21 +187,47 @@ class Stage:
         read_back(self.inner, instance, _READ_S)
 
     def broken(self, *checkers: str, workload: str | None = None) -> str | None:
-        """Return the message of the first of these checkers (default: all) whose result is *invalid*, or None."""
-        folder = self.inner.folder
-        topology = self.inner.topology
-        # The checkers also need the hashes of the nodes' data, and all messages so far.
-        ask_stores(self.inner, _STORES_S)
+        """Return the message of the first of these checks of a run (default: all) that is *invalid*, or None.
+
+        If no fault is in force, ``recovery`` waits until all nodes serve. If you name it, your rules are lifted
+        meanwhile. Raises InputError for an unknown name.
+        """
+        inner = self.inner
+        folder = inner.folder
+        name = workload or self.scenario.workload
+        folder.history.touch()  # there may have been no operation
+        _require_known(checkers, name, read_history(folder.path))
+        facts = self._observe_nodes(waits=RECOVERY in checkers or not checkers, lifts=RECOVERY in checkers)
         caught_up(folder.path)
 
-        history = read_history(folder.path)
-        name = workload or self.scenario.workload
-        results = run_checkers(folder, history, name, topology.node_names(), trusted=True, live=True)
-        for result in results:
-            is_selected = not checkers or result.checker in checkers
-            if is_selected and result.valid is Valid.NO:
-                return result.sentence
-        return None
+        history = complete_facts(folder, facts)
+        results = run_checkers(folder, history, name, inner.topology.node_names(), trusted=True, live=True)
+        results += check_nodes(folder, history, facts, inner.read_counters(), folder.read_log())
+        results += check_applications(folder.path)
+        if combine(results) is not Valid.NO:  # a broken assumption voids the findings
+            return None
+        selected = [result for result in results if not checkers or result.checker in checkers]
+        return next((result.sentence for result in selected if result.valid is Valid.NO), None)
+
+    def _observe_nodes(self, *, waits: bool, lifts: bool) -> RunFacts:
+        """Return the facts so far, and record the hashes of the nodes' data."""
+        inner = self.inner
+        activity = self.cluster.activity
+        facts = RunFacts(
+            began_ns=activity.began_ns,
+            ended_ns=time.monotonic_ns(),
+            final_reads=self.cluster.final_reads,
+            faults=[record.to_json() for record in activity.faults],
+        )
+        if lifts:
+            facts.lifted_rules = inner.lift_user_rules("for the recovery")
+        if waits and inner.is_undisturbed() and not has_lasting_rules(inner):
+            await_recovery(inner, facts, _STORES_S, lambda _text: None)
+        ask_stores(inner, _STORES_S)
+        note_processes(inner, facts)
+        if facts.lifted_rules:
+            inner.restore_user_rules()
+        return facts
 
     def leader(self, timeout_s: float = 30.0) -> str:
         """Wait for a leader, and return its name."""
@@ -377,6 +415,15 @@ class Stage:
                 known = {host.name for host in self.inner.topology.hosts()}
                 return [name for name in self.members() if name in known]
         return self.cluster.nodes
+
+
+def _require_known(names: Sequence[str], workload: str, history: History) -> None:
+    """Raise InputError unless each name is that of a check. A misspelt one could never be broken."""
+    of_workload = [checker.name for checker in checkers_for(workload, history, trusted=True)]
+    of_runs = [*of_workload, Invariants.name, Wire.name, StoresAgree.name, *ABOUT_NODES, *ABOUT_APPLICATIONS]
+    for name in names:
+        if name not in of_runs and name not in checker_kinds():
+            raise InputError(f"stage.broken: unknown check {name!r} (available: {', '.join(of_runs)})")
 
 
 @contextlib.contextmanager

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
-from signal import SIGKILL, SIGTERM
 
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
 from raftmon.setup.util.events import NodeDied, NodeStopped, ProgramDied, parse_event
-from raftmon.setup.util.numeric_order import sort_numerically
-from raftmon.setup.util.run_log import RunLog
 from raftmon.setup.util.shell_commands import shorten_path
 
 KNOWN_CRASH = "known bug"
 """The topic of the note that names the bug behind a crash."""
-EXITS_OF_STOPS = (None, 0, -SIGTERM, 128 + SIGTERM, -SIGKILL)
 
 
 def describe_crash(program: str, exit_code: int | None, last_word: str, log: Path) -> str:
@@ -23,29 +18,22 @@ def describe_crash(program: str, exit_code: int | None, last_word: str, log: Pat
     return f"{program} ended with exit code {exit_code}: {last_word} (log: {shorten_path(log)})"
 
 
-def describe_logged_crash(folder: RunFolder, event: NodeDied | ProgramDied) -> str:
+def describe_logged_crash(folder: RunFolder, event: NodeDied | NodeStopped | ProgramDied) -> str:
     """Return ``describe_crash`` for an event that has a ``log``."""
-    program = event.node if isinstance(event, NodeDied) else f"{event.program} of {event.node}"
+    program = f"{event.program} of {event.node}" if isinstance(event, ProgramDied) else event.node
     return describe_crash(program, event.exit_code, event.last_word, folder.path / "nodes" / event.log)
 
 
-def list_crashed_stops(log: RunLog) -> list[str]:
-    """Return a warning for each way in which nodes crashed in their shutdown."""
-    nodes: dict[str, set[str]] = defaultdict(set)
-    for stop in log.select(NodeStopped):
-        if stop.exit_code not in EXITS_OF_STOPS:
-            nodes[f"ended with exit code {stop.exit_code} after SIGTERM: {stop.last_word}"].add(stop.node)
-    return [f"{', '.join(sort_numerically(names))} {ending}" for ending, names in nodes.items()]
-
-
 def list_crashes(folder: RunFolder, deaths: Sequence[str] = ()) -> list[str]:
-    """Return a sentence for each program that ended by itself. One that ended in the same way again counts once.
+    """Return a sentence for each program that ended by itself, or crashed in a stop. Equal ends count once.
 
     ``deaths`` are those of ``results.json``. Older runs have the last error only there.
     """
     nodes = folder.path / "nodes"
     sentences = []
     for event in map(parse_event, json_lines(folder.events)):
-        if isinstance(event, NodeDied | ProgramDied) and event.log:
+        if isinstance(event, NodeDied) and event.was_removed:
+            continue
+        if isinstance(event, NodeDied | NodeStopped | ProgramDied) and event.log:
             sentences.append(describe_logged_crash(folder, event))
     return list(dict.fromkeys(sentences)) or [f"{death} (logs: {shorten_path(nodes)})" for death in deaths]

@@ -100,6 +100,14 @@ def upgrade_results(content: Mapping[str, Any]) -> StoredResults:
     return results
 
 
+def upgrade_exits(facts: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return a run's facts with ``exits``. Earlier releases recorded only those after which a program stayed down."""
+    if "exits" in facts:
+        return facts
+    usual = {"exit_code": None, "how": "by itself", "grace_s": 0.0, "stayed_down": True}
+    return {**facts, "exits": [{**usual, **row} for row in facts.get("stayed_down") or ()]}
+
+
 def _upgrade_last_outage(results: StoredResults) -> None:
     """Earlier releases did not mark the outage that ends with the clients' work."""
     outages = results.get("outages")

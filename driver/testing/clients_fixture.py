@@ -6,8 +6,9 @@ import math
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass, field
-from typing import Any, cast
+from typing import Any
 
+from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.analysis.results.documented import has_stale_reads
 from raftmon.driver.analysis.results.outages import read_incidents
@@ -31,8 +32,7 @@ from raftmon.driver.testing.hosts import resolve_hosts
 from raftmon.driver.testing.judging import complete_facts
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.unrecorded import account_for_unrecorded
-from raftmon.driver.workloads.registry import workload
-from raftmon.monitor.stored_counters import StoredCounters
+from raftmon.driver.workloads.registry import omit_missing_cas, workload
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.waiting import eventually, until
 
@@ -92,6 +92,7 @@ class TestClients:
         activity.workload = name
 
         inner = self._cluster.inner
+        parameters |= omit_missing_cas(name, parameters, hooks(inner.adapter).client_class())
         plan = ClientPlan(
             system=inner.system,
             slots=clients,
@@ -177,8 +178,7 @@ class TestHistory:
             raise NotSetUp("no recorded operation shows whether the cluster served: use clients.working")
 
         so_far = parse_results(facts.to_json())
-        counters = {} if inner.monitor is None else {**inner.monitor.stats(), **inner.monitor.windows()}
-        return list(read_incidents(inner.folder, so_far, cast(StoredCounters, counters), least_ms))
+        return list(read_incidents(inner.folder, so_far, inner.read_counters(), least_ms))
 
     def check(self, workload_name: str = "register") -> list[Result]:
         """Return every checker's result for the history so far. It is *unknown* if the final data were not read.

@@ -45,7 +45,7 @@ from raftmon.driver.run.faults.disks import PowerCut
 from raftmon.driver.run.faults.grudges import between
 from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
 from raftmon.driver.run.faults.injector import FaultInjector
-from raftmon.driver.run.faults.nodes import STOP_GRACE_S, NodeFault
+from raftmon.driver.run.faults.nodes import NodeFault
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
 from raftmon.driver.run.faults.schedule import PlannedFault, fault_and_options
 from raftmon.driver.run.faults.worker import FaultRecord
@@ -64,6 +64,7 @@ from raftmon.driver.testing.run_warnings import Notice, RunWarnings
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.process.limits import STOP_GRACE_S
 from raftmon.setup.topology import Link
 from raftmon.setup.util.mechanisms import Peers, check_peers
 from raftmon.setup.util.waiting import NotInTime, eventually
@@ -369,7 +370,7 @@ class TestCluster:
     def stop(self, *nodes: Names, grace_s: float = STOP_GRACE_S) -> ActiveFault:
         """End nodes in turn with SIGTERM, as an operator does, or the programs on client hosts.
 
-        A node that still runs after ``grace_s`` is killed, with a warning.
+        A node that still runs after ``grace_s`` is killed. That fails the test if it had a quorum and at least 30 s.
         """
         return self._end("cluster.stop", "stopped", nodes, functools.partial(self._stop_host, grace_s=grace_s))
 

@@ -211,7 +211,7 @@ def scale_limit_s(cluster: TestCluster, least_s: float) -> float:
 def require_no_crash(cluster: TestCluster, failure: str) -> None:
     """Raise RuleBroken with ``failure`` and its cause if a node has crashed."""
     if isinstance(cluster.inner, ObservedCluster) and (crashes := cluster.inner.crashes()):
-        raise RuleBroken(f"{failure}, because {crashes[0]['sentence']}")
+        raise RuleBroken(f"{failure}, because {crashes[0].describe_with_log()}")
 
 
 def report_parting_crashes(cluster: TestCluster) -> None:

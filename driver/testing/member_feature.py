@@ -7,8 +7,9 @@ from collections.abc import Callable
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Members
+from raftmon.driver.run.cluster.members import LEARNER, VOTER, read_roles
 from raftmon.driver.run.faults.base import Unavailable
-from raftmon.driver.run.faults.membership import LEARNER, VOTER, MemberChanges, read_roles
+from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import REQUEST_S, Feature, Occurrence, await_response, await_result, scale_limit_s
@@ -19,8 +20,6 @@ from raftmon.setup.util.waiting import until
 
 _LAG_S = 10.0
 """How long a node that serves may list other members than those that were acknowledged."""
-_EXIT_REMOVED = 1
-"""The exit code of an etcd that is removed before it has finished its start. That of a panic is 2."""
 _NEW_ID_S = 1.0
 """etcd derives a member's ID from its address and the time in seconds, and refuses the ID of a removed member."""
 
@@ -54,15 +53,10 @@ class MemberFeature(Feature):
             self._roles |= {joiner.name: VOTER, absentee.name: LEARNER}
             return
 
-        removed_ns = time.monotonic_ns()
         for spare in (absentee, joiner):
             self._request(lambda spare=spare: self._system.remove_member(through, spare, REQUEST_S))  # type: ignore[misc]
             del self._roles[spare.name]
         self.cluster.inner.kill(joiner.name)
-        lives = self.cluster.inner.lives
-        for death in lives.list_deaths():
-            if death.node == joiner.name and death.exit_code == _EXIT_REMOVED and death.at_ns > removed_ns:
-                lives.claim(death)
 
     def _promote(self, through: Host) -> bool:
         try:

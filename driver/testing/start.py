@@ -17,7 +17,7 @@ from raftmon.adapters.registry import has_registers, system, with_server
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.options import spoken_codec
-from raftmon.driver.run.cluster.plan import ClusterPlan, record_declarations
+from raftmon.driver.run.cluster.plan import ClusterPlan
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.system_title import list_settings
 from raftmon.driver.testing.observed_cluster import ObservedCluster
@@ -156,9 +156,7 @@ def _describe(plan: ClusterPlan, given: Mapping[str, Any]) -> dict[str, Any]:
     given_options = {name: value for name, value in config["options"].items() if name in given}
     return {
         "config": config,
-        "nodes": {node.name: [node.address, node.presented] for node in plan.topology.nodes},
         "settings": list(list_settings(given_options, given.get("server_flags") or ())),
-        **record_declarations(plan.adapter),
     }
 
 

@@ -6,7 +6,7 @@ It also checks that a system has what a workload needs, before the run if no con
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -39,6 +39,15 @@ def leave_out(workload: Workload, client: Any) -> list[str]:
             declared.leave_out(capability)
             sentences.append(f"the system's clients have no {', '.join(members_of(capability))}: {fallback}")
     return sentences
+
+
+def omit_missing_cas(name: str, parameters: Collection[str], client: Any) -> dict[str, Any]:
+    """Return the parameter that turns cas off in the workload ``register`` if a client (or its class) has none.
+
+    Empty if the user has given ``cas`` among the ``parameters``, or if the client is None because it is not known.
+    """
+    lacks_cas = name == "register" and client is not None and not hasattr(client, "cas")
+    return {"cas": 0} if lacks_cas and "cas" not in parameters else {}
 
 
 def check_client(workload: Workload, client: Any, system: str = "this system") -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import signal
 from collections.abc import Sequence
 from itertools import pairwise
 
@@ -14,6 +15,30 @@ _STACK_FRAME = re.compile(r"\s+(at |from |\.\.\. \d+ )")  # of Java, .NET and Ru
 _USAGE_PREFIXES = ("Usage:", "Usage of ")
 _FATAL = re.compile(r'\bFATAL\b|\bERROR .*\bfatal\b|^\{"level":"fatal"')
 _AFTER_FATAL = 100  # lines of its stack trace, and of other threads that go on logging
+
+_CRASH_REPORT = re.compile(
+    r"panic: |fatal error: |SIG[A-Z]+: |thread '.*panicked at |Traceback \(most recent call last\):"
+    r'|Exception in thread "|Node\.js v\d'
+)
+_PYTHON_INTERRUPT = "KeyboardInterrupt"  # with which a server may leave its main loop
+_ENDING_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGKILL)
+_FATAL_SIGNALS = (signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV, signal.SIGTRAP)
+_SHELL_OFFSET = 128  # a shell or a JVM adds it to the number of the signal
+
+
+def has_crashed(exit_code: int, lines: Sequence[str]) -> bool:
+    """Whether a program has ended with a panic, a traceback or a fatal signal. ``lines`` are its last output.
+
+    An exit code alone is no crash: after SIGTERM, Consul exits with 1. A traceback alone is none either: a JVM logs
+    the exceptions of its interrupted threads, and then exits with 143.
+    """
+    if exit_code == 0 or -exit_code in _ENDING_SIGNALS or exit_code - _SHELL_OFFSET in _ENDING_SIGNALS:
+        return False
+    if exit_code < 0 or exit_code - _SHELL_OFFSET in _FATAL_SIGNALS:
+        return True
+    if not lines or _PYTHON_INTERRUPT in lines:
+        return False
+    return any(map(_CRASH_REPORT.match, lines)) or bool(_STACK_FRAME.match(lines[-1]))
 
 
 def find_error(lines: Sequence[str]) -> str:

@@ -21,7 +21,7 @@ from typing import Any
 import psutil
 
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.process.crash_reports import find_error
+from raftmon.setup.process.crash_reports import find_error, has_crashed
 from raftmon.setup.process.environment import build_environment
 from raftmon.setup.process.limits import describe_size_limits
 from raftmon.setup.process.signals import is_pending
@@ -105,6 +105,7 @@ class NodeProcess:
         self._group = 0
         self._starts = 0
         self._was_told_to_end = False
+        self._log_size_at_stop = 0
         self._lock = threading.RLock()
 
     def start(self) -> None:
@@ -237,6 +238,8 @@ class NodeProcess:
         with self._lock:
             if self.paused:
                 self.resume()  # a stopped process would not react to SIGTERM
+            with contextlib.suppress(OSError):
+                self._log_size_at_stop = self.log.stat().st_size
             self._end(signal.SIGTERM, grace_s)
 
     def pause(self) -> None:
@@ -313,23 +316,30 @@ class NodeProcess:
             return f'its log says "{reason}"; {context}; the log is {self.log}'
         return f"{context}; {self.log} ends:\n{tail}"
 
-    def tail(self, beside: str | None = None, lines: int = _TAIL_LINES) -> str:
-        """Return the last lines of the node's log, or of that of one of the further programs."""
+    def tail(self, beside: str | None = None, lines: int = _TAIL_LINES, offset: int = 0) -> str:
+        """Return the last lines after the byte ``offset`` of the node's log, or of that of a further program."""
         log = self.log if beside is None else self.log_of(beside)
         try:
             with log.open("rb") as file:
-                file.seek(max(0, log.stat().st_size - lines * _LINE_BYTES))
+                file.seek(max(offset, log.stat().st_size - lines * _LINE_BYTES))
                 return "\n".join(file.read().decode(errors="replace").splitlines()[-lines:])
         except OSError as error:
             return f"(no log: {error.strerror})"
 
     def last_word(self, beside: str | None = None) -> str:
         """Return the log line since the last start that best explains the node's end."""
-        _, started, text = self.tail(beside, _TRACE_LINES).rpartition(START_MARKER)
-        lines = text.strip().splitlines()
-        if started:
-            lines = lines[1:]  # the rest of the marker's line
+        lines = self._read_last_lines(beside)
         return find_error(lines) if lines else "nothing"
+
+    def has_crashed(self) -> bool:
+        """Whether the main program's last end was a crash. After SIGTERM, only its later output counts."""
+        return has_crashed(self.exit_codes[-1], self._read_last_lines(None, self._log_size_at_stop))
+
+    def _read_last_lines(self, beside: str | None, offset: int = 0) -> list[str]:
+        """Return the last lines of a log since the last start."""
+        _, started, text = self.tail(beside, _TRACE_LINES, offset).rpartition(START_MARKER)
+        lines = text.strip().splitlines()
+        return lines[1:] if started else lines  # without the rest of the marker's line
 
     def _process_tree(self) -> list[psutil.Process]:
         """Return the node's programs and all their descendants, parents first, and other members of their group.

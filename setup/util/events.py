@@ -211,24 +211,27 @@ class NodeLostPower(NodeEvent):
 class NodeStopped(NodeHalted):
     """The driver has ended a node with SIGTERM, or in order to start it with another server or other data.
 
-    ``exit_code`` is None if the node was down already. ``last_word`` is the line of its log that explains a crash.
+    ``exit_code`` is None if the node was down already. Only a crash has ``last_word`` and ``log``, as in ``NodeDied``.
     """
 
     exit_code: int | None = None
     last_word: str = ""
+    log: str = ""
 
 
 @_event("node died", "error")
 class NodeDied(NodeEvent):
     """A node has ended by itself. ``tail`` is the end of its output, and ``last_word`` the line that explains it.
 
-    ``log`` is the path of that output, below the run's folder ``nodes``.
+    ``log`` is the path of that output, below the run's folder ``nodes``. A node that ``was_removed`` from the members
+    has exited without a crash.
     """
 
     exit_code: int | None = None
     tail: str = ""
     last_word: str = ""
     log: str = ""
+    was_removed: bool = False
 
 
 @_event("node paused")

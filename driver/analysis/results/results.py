@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Mapping
 from dataclasses import MISSING, dataclass, field, fields
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypedDict
 
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.older_runs import upgrade_exits, upgrade_results
 from raftmon.driver.storage.stored_results import CheckerRow, ConnectionWaitRow, ExplanationRow, NoteRow, OutageRow
 from raftmon.monitor.stored_counters import StoredCounters
 
@@ -35,6 +36,30 @@ class FinalReads(NamedTuple):
     advice: str = ""
 
 
+class ExitKind(enum.StrEnum):
+    """How a program of a node has ended, if that is not what a fault, a rule or a test asked for."""
+
+    BY_ITSELF = "by itself"
+    CRASH_IN_STOP = "crash in a stop"
+    HANG_IN_STOP = "hang in a stop"
+
+
+class ExitRow(TypedDict):
+    """Such an end of a node's server, whose ``program`` is the node's name, or of a program beside it.
+
+    ``how`` is an ``ExitKind``. In a stop, ``at_ns`` is the time of SIGTERM, and ``grace_s`` the time until SIGKILL.
+    The program ``stayed_down`` if its node was not started again.
+    """
+
+    node: str
+    program: str
+    at_ns: int
+    exit_code: int
+    how: str
+    grace_s: float
+    stayed_down: bool
+
+
 @dataclass(slots=True)
 class RunFacts:
     """The facts that only the live run can observe. They are saved with the results, however the run ends.
@@ -42,11 +67,11 @@ class RunFacts:
     Times are CLOCK_MONOTONIC: ``began_ns`` is the call of the clients' first operation, and ``ended_ns`` the end of the
     last one. None means that the run did not get that far. ``health_*`` is whether a quorum responded. ``clients`` are
     the last counts of the fleet, ``deaths`` messages on nodes that exited by themselves, and ``faults`` are
-    ``FaultRecord.to_json``. ``stayed_down`` is ``Cluster.stayed_down``, and ``running`` are the nodes that ran after
-    the last reads. ``lifted_rules`` are the user's rules that were taken out of force at ``ended_ns``, before the
-    recovery was judged. It is None if all rules were left in force. ``connection_waits`` are those of the user's
-    programs. The work ended early for a signal if it was ``interrupted``, and for a nearly full disk if it ran
-    ``out_of_space``.
+    ``FaultRecord.to_json``. ``exits`` is ``Cluster.list_exits``, and ``running`` are the nodes that ran after the last
+    reads. ``not_serving`` has the seconds for which each running voter was awaited in vain. ``lifted_rules`` are the
+    user's rules that were taken out of force at ``ended_ns``, before the recovery was judged. It is None if all rules
+    were left in force. ``connection_waits`` are those of the user's programs. The work ended early for a signal if it
+    was ``interrupted``, and for a nearly full disk if it ran ``out_of_space``.
     """
 
     began_ns: int | None = None
@@ -57,7 +82,8 @@ class RunFacts:
     health_after: bool | None = None
     clients: dict[str, Any] = field(default_factory=dict)
     deaths: list[str] = field(default_factory=list)
-    stayed_down: list[dict[str, Any]] = field(default_factory=list)
+    exits: list[ExitRow] = field(default_factory=list)
+    not_serving: dict[str, float] = field(default_factory=dict)
     running: list[str] | None = None
     final_reads: FinalReads = field(default_factory=FinalReads)
     interrupted: bool = False
@@ -72,12 +98,13 @@ class RunFacts:
         for name, value in facts.items():
             if isinstance(value, LeaderAt | FinalReads):
                 facts[name] = {key: part for key, part in value._asdict().items() if part not in (None, "")}
+        facts["stayed_down"] = [row for row in self.exits if row["stayed_down"] and row["how"] == ExitKind.BY_ITSELF]
         return facts
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> RunFacts:
         """Return the facts in ``results.json``. Fields that an older version did not write keep their defaults."""
-        arguments = _read_fields(cls, value)
+        arguments = _read_fields(cls, upgrade_exits(value))
         for name, kind in (("leader_before", LeaderAt), ("leader_after", LeaderAt), ("final_reads", FinalReads)):
             if name in arguments:
                 known_fields = {key: part for key, part in value[name].items() if key in kind._fields}

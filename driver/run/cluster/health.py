@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 
 from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.analysis.faults import list_faults
+from raftmon.driver.analysis.results.node_failures import list_hindrances
+from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import list_lasting_rules
 from raftmon.driver.checkers.advice import SAID
 from raftmon.driver.checkers.peers import APART_ADVICE
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.lifecycle import describe_split
+from raftmon.driver.run.cluster.members import VOTER
 from raftmon.setup.process.limits import START_S
-from raftmon.setup.util.numeric_order import sort_numerically
-from raftmon.setup.util.waiting import until
 
 _RETRY_S = 0.2
-_RECONNECT_S = 15.0
+_SLOW_RESPONSE_S = 2.0
+"""A late node has so long for a response, even if the clients' timeout is shorter."""
 _RECOVERY_TIMEOUTS = 6
 """A recovery may take so many of the longest election timeouts, for a leader's lease and some split votes."""
 _PATIENCE_S = 2.0
@@ -33,7 +36,10 @@ def _serves(cluster: Cluster, node: str, timeout_s: float) -> bool:
 
 def nodes_answering(cluster: Cluster, timeout_s: float) -> list[str]:
     """Return the nodes that report within ``timeout_s`` that they serve requests."""
-    nodes = cluster.topology.node_names()
+    return _select_serving(cluster, cluster.topology.node_names(), timeout_s)
+
+
+def _select_serving(cluster: Cluster, nodes: Sequence[str], timeout_s: float) -> list[str]:
     with ThreadPoolExecutor(max(len(nodes), 1)) as pool:
         answers = pool.map(lambda node: _serves(cluster, node, timeout_s), nodes)
         return [node for node, is_serving in zip(nodes, answers, strict=True) if is_serving]
@@ -90,33 +96,56 @@ def await_quorum(cluster: Cluster, patience_s: float, timeout_s: float, say: Cal
     return True
 
 
-def await_restarted(cluster: Cluster, patience_s: float, timeout_s: float, say: Callable[[str], None]) -> None:
-    """Wait until each node that was restarted serves, at most ``patience_s`` after its start."""
-    announced = False
-    while True:
-        since_ns = time.monotonic_ns() - patience_s * 1e9
-        recently_started = {node for node, started_ns in cluster.restarted().items() if started_ns > since_ns}
-        if not recently_started:
-            return
-        late = recently_started.difference(nodes_answering(cluster, timeout_s))
-        if not late:
-            return
-        if not announced:
-            say(f"waiting for {', '.join(sorted(late))} to serve after a restart, for at most {patience_s:g} s")
-            announced = True
+def await_voters(cluster: Cluster, timeout_s: float, say: Callable[[str], None]) -> dict[str, float]:
+    """Wait until each running voter has served. Return for how many seconds each of the others was awaited.
+
+    A node has as long as at the cluster's start, from when the faults and TCP's backoff after them are over.
+    """
+    began_s = time.monotonic()
+    late = _list_late(cluster, [voter.name for voter in cluster.list_voters()], timeout_s)
+    late = [node for node in late if set(cluster.list_reported_roles(node)) <= {VOTER}]
+    if not late:
+        return {}
+
+    faults = list_faults({}, cluster.folder.read_log(), cluster.read_counters())
+    ends_s = [end_ns / 1e9 for _, end_ns in list_hindrances(faults) if end_ns is not None]
+    deadline = max([began_s, *ends_s]) + allow_for_elections(cluster, cluster.start_limit_s)
+    say(f"waiting for {', '.join(late)} to serve, for at most {deadline - began_s:.0f} s")
+    while late and time.monotonic() < deadline:
+        cluster.check_alive()
         time.sleep(_RETRY_S)
+        late = _list_late(cluster, late, max(timeout_s, _SLOW_RESPONSE_S))
+    return dict.fromkeys(late, round(time.monotonic() - began_s, 1))
 
 
-def await_reconnected(cluster: Cluster, timeout_s: float, say: Callable[[str], None]) -> None:
-    """Give the running nodes some time to serve after rules were lifted. TCP backs off on a link that was cut."""
+def _list_late(cluster: Cluster, nodes: Sequence[str], timeout_s: float) -> list[str]:
+    """Return those of the nodes that run, and do not serve."""
+    running = [node for node in nodes if node in cluster.alive() and not cluster.stopped(node)]
+    serving = _select_serving(cluster, running, timeout_s)
+    return [node for node in running if node not in serving]
 
-    def find_late() -> list[str]:
-        running = set(cluster.alive()).intersection(cluster.topology.node_names())
-        return sort_numerically(running.difference(nodes_answering(cluster, timeout_s)))
 
-    if late := find_late():
-        say(f"waiting for {', '.join(late)} to serve without your rules, for at most {_RECONNECT_S:g} s")
-        until(lambda: not find_late(), _RECONNECT_S, _RETRY_S)
+def await_recovery(cluster: Cluster, facts: RunFacts, timeout_s: float, say: Callable[[str], None]) -> None:
+    """Wait until a quorum and then each voter serves, and note in ``facts`` what did not.
+
+    Call it only when no fault is in force. Rules of the user that have acted are lifted once a quorum serves.
+    """
+    began_s = time.monotonic()
+    patience_s = allow_for_elections(cluster, cluster.options.start_timeout_s)
+    facts.health_after = await_quorum(cluster, patience_s, timeout_s, say)
+    if facts.health_after:
+        if facts.lifted_rules is None and has_lasting_rules(cluster):  # they may keep a node from catching up
+            facts.lifted_rules = cluster.lift_user_rules("for the recovery")
+        facts.not_serving = await_voters(cluster, timeout_s, say)
+    elif (waited_s := time.monotonic() - began_s) >= patience_s:
+        late = _list_late(cluster, [voter.name for voter in cluster.list_voters()], timeout_s)
+        facts.not_serving = dict.fromkeys(late, round(waited_s, 1))
+
+
+def note_processes(cluster: Cluster, facts: RunFacts) -> None:
+    """Note in ``facts`` which programs have ended unasked, and which nodes run."""
+    facts.running = list(cluster.alive())
+    facts.exits = cluster.list_exits()
 
 
 def await_together(cluster: Cluster) -> str | None:

@@ -16,9 +16,9 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
-from raftmon.driver.storage.crashes import EXITS_OF_STOPS, describe_crash
+from raftmon.driver.analysis.results.results import ExitKind, ExitRow
+from raftmon.driver.storage.crashes import describe_crash
 from raftmon.monitor.rules.node_signals import NodeAct
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.node import NodeProcess
@@ -35,6 +35,7 @@ class EndedBy(enum.Enum):
     DRIVER = enum.auto()
     RULE = enum.auto()
     ITSELF = enum.auto()
+    REMOVAL = enum.auto()  # it has exited without a crash, and is no longer a member
 
 
 @dataclass(slots=True, eq=False)
@@ -42,6 +43,7 @@ class Death:
     """A program that has ended by itself: a node's server, whose ``program`` is the node's name, or one beside it.
 
     It ``is_claimed`` if a caller has taken it in order to report it, or because it expected it.
+    ``Life.failed_stop`` has the same form, with another ``how``.
     """
 
     node: str
@@ -50,19 +52,32 @@ class Death:
     at_ns: int
     last_word: str
     log: Path
+    how: ExitKind = ExitKind.BY_ITSELF
+    grace_s: float = 0.0
     is_claimed: bool = False
 
     def describe(self) -> str:
         """Return a sentence with the exit code, and the line of the log that explains it best."""
-        return f"{self.program} ended by itself, with exit code {self.exit_code}; its last log line: {self.last_word}"
+        if self.how is ExitKind.HANG_IN_STOP:
+            return f"{self.program} did not end within {self.grace_s:g} s of SIGTERM"
+        ending = "ended by itself" if self.how is ExitKind.BY_ITSELF else "crashed after SIGTERM"
+        return f"{self.program} {ending}, with exit code {self.exit_code}; its last log line: {self.last_word}"
 
     def describe_with_log(self) -> str:
         """Return a sentence that also names the log, for a cluster whose folder is kept."""
         return describe_crash(self.program, self.exit_code, self.last_word, self.log)
 
-    def to_row(self) -> dict[str, Any]:
-        """Return a row of ``stayed_down`` in results.json."""
-        return {"node": self.node, "program": self.program, "at_ns": self.at_ns, "exit_code": self.exit_code}
+    def to_row(self, *, stayed_down: bool) -> ExitRow:
+        """Return a row of ``exits`` in results.json."""
+        return ExitRow(
+            node=self.node,
+            program=self.program,
+            at_ns=self.at_ns,
+            exit_code=self.exit_code,
+            how=self.how.value,
+            grace_s=self.grace_s,
+            stayed_down=stayed_down,
+        )
 
 
 @dataclass(slots=True, eq=False)
@@ -77,6 +92,7 @@ class Life:
     ended_ns: int | None = None
     ended_by: EndedBy | None = None
     deaths: list[Death] = field(default_factory=list)
+    failed_stop: Death | None = None  # if it crashed after SIGTERM, or had to be killed
 
     def poll(self) -> int | None:
         """Return the exit code, or None while the process exists."""
@@ -88,7 +104,8 @@ class Life:
 class NodeLives:
     """Starts and ends the nodes' processes, and keeps a ``Life`` for each. Thread-safe.
 
-    ``fetch_rule_signals`` is ``RuleSignals.fetch_standing``.
+    ``fetch_rule_signals`` is ``RuleSignals.fetch_standing``. ``has_left`` returns whether a node that has just ended
+    is no longer a member.
     """
 
     def __init__(
@@ -96,10 +113,12 @@ class NodeLives:
         processes: Mapping[str, NodeProcess],
         fetch_rule_signals: Callable[[], Mapping[int, NodeAct]],
         log: EventLog,
+        has_left: Callable[[str], bool] = lambda _node: False,
     ) -> None:
         self._processes = processes
         self._fetch_rule_signals = fetch_rule_signals
         self._log = log
+        self._has_left = has_left
         self._lives: dict[str, list[Life]] = {}
         self._locks: dict[str, threading.RLock] = {}
 
@@ -109,7 +128,6 @@ class NodeLives:
             life = self._settle(node)
             if life is not None and life.ended_by is None:
                 return
-            self._forget_orderly_exit(life)
             self._processes[node].start()
             self._settle(node)
 
@@ -119,13 +137,29 @@ class NodeLives:
 
     def stop(self, node: str, grace_s: float = 5.0) -> None:
         """End a node with SIGTERM, and with SIGKILL after ``grace_s``."""
-        self._end(node, signal.SIGTERM, lambda: self._processes[node].stop(grace_s))
+        process = self._processes[node]
+        with self._lock(node):
+            signalled_ns = time.monotonic_ns()
+            life = self._end(node, signal.SIGTERM, lambda: process.stop(grace_s))
+            if life is None:
+                return
+
+            exit_code = process.exit_codes[-1]
+            if exit_code == -signal.SIGKILL and time.monotonic_ns() - signalled_ns >= grace_s * 1e9:
+                how = ExitKind.HANG_IN_STOP
+            elif process.has_crashed():
+                how = ExitKind.CRASH_IN_STOP
+            else:
+                return
+            last_word = process.last_word()[:_LONGEST_QUOTE]
+            life.failed_stop = Death(node, node, exit_code, signalled_ns, last_word, process.log, how, grace_s)
 
     def to_stop_event(self, node: str) -> NodeStopped:
         """Return the event for a node whose process the driver has just ended."""
-        process = self._processes[node]
-        error = "" if process.exit_codes[-1] in EXITS_OF_STOPS else process.last_word()  # events are shared, logs not
-        return NodeStopped(node=node, exit_code=process.exit_codes[-1], last_word=error[:_LONGEST_QUOTE])
+        crash = self._lives[node][-1].failed_stop
+        if crash is None or crash.how is not ExitKind.CRASH_IN_STOP:  # events are shared, logs not
+            return NodeStopped(node=node, exit_code=self._processes[node].exit_codes[-1])
+        return NodeStopped(node=node, exit_code=crash.exit_code, last_word=crash.last_word, log=_name_log(crash.log))
 
     def resume(self, node: str) -> None:
         """Continue a node, whoever has paused it."""
@@ -159,33 +193,39 @@ class NodeLives:
         """Return the deaths since the latest start of each node, in the order of time."""
         return _sort_deaths(filter(None, map(self._settle, list(self._processes))))
 
+    def list_exits(self) -> list[Death]:
+        """Return all deaths and failed stops in the order of time."""
+        deaths = self.list_deaths()
+        stops = [life.failed_stop for lives in list(self._lives.values()) for life in lives if life.failed_stop]
+        return sorted([*deaths, *stops], key=lambda death: death.at_ns)
+
+    def to_row(self, death: Death) -> ExitRow:
+        """Return a row of ``exits`` in results.json."""
+        latest = self._lives[death.node][-1]
+        return death.to_row(stayed_down=death in (*latest.deaths, latest.failed_stop))
+
     def claim(self, death: Death) -> bool:
         """Take a death, so that nobody else reports it. Return False if it was taken before."""
         with self._lock(death.node):
             if death.is_claimed:
                 return False
             death.is_claimed = True
-        if death.exit_code == 0:  # the others were logged when they were found
-            self._log_death(death)
         return True
 
     def _lock(self, node: str) -> threading.RLock:
         """Return a node's own lock, so that a slow stop delays no other node."""
         return self._locks.setdefault(node, threading.RLock())
 
-    def _end(self, node: str, number: signal.Signals, send_and_wait: Callable[[], None]) -> None:
+    def _end(self, node: str, number: signal.Signals, send_and_wait: Callable[[], None]) -> Life | None:
+        """End a node's programs. Return the life that the signal has ended, or None if the node was down."""
         with self._lock(node):
             life = self._settle(node)
-            if life is not None and life.ended_by is None:
-                life.ending_signal = number
+            running = life if life is not None and life.ended_by is None else None
+            if running is not None:
+                running.ending_signal = number
             send_and_wait()
-            self._forget_orderly_exit(self._settle(node))
-
-    @staticmethod
-    def _forget_orderly_exit(life: Life | None) -> None:
-        """Forget an exit with code 0 if the driver goes on to end or start the node, as it does to a removed member."""
-        if life is not None:
-            life.deaths = [death for death in life.deaths if death.exit_code != 0 or death.is_claimed]
+            self._settle(node)
+            return running
 
     def _settle(self, node: str) -> Life | None:
         """Bring a node's records up to date, and return the latest. None if the node was never started."""
@@ -220,12 +260,15 @@ class NodeLives:
         if life.ended_by is not None or (exit_code := life.poll()) is None:
             return
         life.ended_by = self._attribute_end(life, exit_code)
-        if life.ended_by is EndedBy.ITSELF:
-            at_ns = life.ended_ns or time.monotonic_ns()
-            death = Death(node, node, exit_code, at_ns, process.last_word()[:_LONGEST_QUOTE], process.log)
+        if life.ended_by is not EndedBy.ITSELF:
+            return
+        at_ns = life.ended_ns or time.monotonic_ns()
+        death = Death(node, node, exit_code, at_ns, process.last_word()[:_LONGEST_QUOTE], process.log)
+        if exit_code >= 0 and not process.has_crashed() and self._has_left(node):
+            life.ended_by = EndedBy.REMOVAL
+        else:
             life.deaths.append(death)
-            if exit_code != 0:
-                self._log_death(death)
+        self._log_death(death, was_removed=life.ended_by is EndedBy.REMOVAL)
 
     def _attribute_end(self, life: Life, exit_code: int) -> EndedBy:
         if life.ending_signal is signal.SIGTERM:  # servers answer it with all kinds of exit codes
@@ -245,13 +288,14 @@ class NodeLives:
         act = self._fetch_rule_signals().get(life.pid)
         return act is not None and act.what == what and act.done_ns > since_ns
 
-    def _log_death(self, death: Death) -> None:
+    def _log_death(self, death: Death, *, was_removed: bool) -> None:
         event = NodeDied(
             node=death.node,
             exit_code=death.exit_code,
             tail=self._processes[death.node].tail(),
             last_word=death.last_word,
             log=_name_log(death.log),
+            was_removed=was_removed,
             time_ns=death.at_ns,
         )
         self._log.record(event)

@@ -40,9 +40,18 @@ class ClusterPlan(NamedTuple):
         topology = Topology.star(nodes, client_hosts, transparent=uses_real_addresses)
         return cls(topology.with_spares(spares), adapter, options)
 
+    def describe(self) -> dict[str, Any]:
+        """Return the nodes, declarations and clocks for config.json. A verdict is made from the folder alone."""
+        return {
+            "nodes": {node.name: [node.address, node.presented] for node in self.topology.nodes},
+            **record_declarations(self.adapter),
+            "monotonic_ns": time.monotonic_ns(),
+            "wall_ns": time.time_ns(),
+        }
+
 
 def record_declarations(adapter: Adapter) -> dict[str, Any]:
-    """Return the clocks and the adapter's declarations for config.json. A verdict is made from the folder alone."""
+    """Return what the adapter declares about its system, for config.json."""
     declared, traits = hooks(adapter), traits_of(adapter)
     return {
         "promises": dict(declared.promises),
@@ -51,6 +60,4 @@ def record_declarations(adapter: Adapter) -> dict[str, Any]:
         "peers_talk": declared.peers_talk,
         "election_timeout_s": traits.election_timeout_s[1],
         "reads": traits.reads,
-        "monotonic_ns": time.monotonic_ns(),
-        "wall_ns": time.time_ns(),
     }

@@ -19,9 +19,10 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.run.cluster.first_act import note_act
+from raftmon.driver.run.cluster.members import ASK_S, VOTER, node_of_member, read_roles
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.topology import Host, node_at
+from raftmon.setup.topology import Host
 from raftmon.setup.util.eventlog import EventLog
 from raftmon.setup.util.events import MemberChanged
 from raftmon.setup.util.mechanisms import Mechanism
@@ -96,7 +97,7 @@ class MemberFault(OnNodes):
             return Receipt("inconclusive", "no change was made")
         # A removed node cannot be asked.
         names = MemberChanges(target).names(but="" if self._is_member else self._node)
-        as_expected = (self._node in map(_node_of_member, names)) == self._is_member
+        as_expected = (self._node in map(node_of_member, names)) == self._is_member
         return Receipt(
             "confirmed" if as_expected else "mismatch", f"the members are {', '.join(sort_numerically(names))}"
         )
@@ -162,18 +163,7 @@ JOIN_S = 60.0
 _SPREAD_S = 2.0
 """How long a new member's start waits until all nodes know of it. One that is cut off never will."""
 _GLANCE_S = 0.3
-ASK_S = 5.0
 PAUSE_S = 0.25
-VOTER = "voter"
-LEARNER = "learner"
-
-
-def read_roles(system: Any, through: Host) -> dict[str, str]:
-    """Return ``voter`` or ``learner`` for each member, by node, as one node knows them."""
-    # Nodes are compared, because a new member may be listed by address at first, and by name a moment later.
-    nodes = list(map(_node_of_member, system.members(through, ASK_S)))
-    learners = set(map(_node_of_member, system.learners(through, ASK_S))) if isinstance(system, Learners) else set()
-    return {node: LEARNER if node in learners else VOTER for node in nodes}
 
 
 class MemberChanges:
@@ -199,7 +189,7 @@ class MemberChanges:
         self._change(
             MemberChanged(node=node, role="removed"),
             ask=lambda through: system.remove_member(through, host, ASK_S),
-            done=lambda names: node not in map(_node_of_member, names),
+            done=lambda names: node not in map(node_of_member, names),
         )
         for members in self._unstarted.values():
             members.discard(node)
@@ -212,7 +202,7 @@ class MemberChanges:
         system = self._target.capability(Members)
         old_members = self.names(but=node)
         hosts = {host.name for host in self._target.topology.hosts()}
-        old_nodes = hosts.intersection(map(_node_of_member, old_members))
+        old_nodes = hosts.intersection(map(node_of_member, old_members))
         new_members = sorted(old_nodes | {node})
 
         starts_before_joining = hooks(system).joins_running
@@ -308,9 +298,3 @@ def _retry(ask: Callable[[], Any], limit_s: float, why: str, happened: Callable[
             if time.monotonic() > deadline:
                 raise Unavailable(f"{why}: {error}") from error
             time.sleep(PAUSE_S)
-
-
-def _node_of_member(member: str) -> str:
-    """Return the node's name for a member that is listed by its address, as in etcd before the member's first start."""
-    address = member.rpartition("//")[2].rpartition(":")[0] if "//" in member else ""
-    return node_at(address) if address else member

@@ -23,6 +23,7 @@ from random import Random
 
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, select
 from raftmon.setup.errors import InputError
+from raftmon.setup.process.limits import STOP_GRACE_S
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.waiting import until
 
@@ -103,10 +104,6 @@ class KillFault(NodeFault):
         while self._affected:
             target.start(self._affected[-1])
             self._affected.pop()
-
-
-STOP_GRACE_S = 30.0
-"""How long a node may take to end after SIGTERM, as in Kubernetes."""
 
 
 class StopFault(KillFault):

@@ -10,6 +10,7 @@ from raftmon.driver.analysis.account.reading import require_raft_of_run
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.run.cluster.health import note_processes
 from raftmon.driver.run.faults.worker import FaultRecord, FaultWorkers
 from raftmon.driver.run.finish import conclude
 from raftmon.driver.run.runner import LEADER_S, await_leader
@@ -82,8 +83,7 @@ class ExperimentProgram:
         facts.final_reads = stage.cluster.final_reads
         facts.leader_after = await_leader(stage.inner, OP_TIMEOUT_S)
         facts.deaths = stage.inner.deaths()
-        facts.stayed_down = stage.inner.stayed_down()
-        facts.running = list(stage.inner.alive())
+        note_processes(stage.inner, facts)
 
         # Note how much of the time processes waited for a CPU, because load distorts the measured outages.
         waited_after_s = _read_cpu_wait_s()

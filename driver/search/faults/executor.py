@@ -10,18 +10,18 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
-from raftmon.adapters.hooks import hooks
-from raftmon.driver.analysis.anomalies.explain import tampered
-from raftmon.driver.analysis.results.recovery import exceeds_promises, recovery_result
-from raftmon.driver.analysis.results.results import FinalReads, RunFacts
-from raftmon.driver.analysis.results.verdict import run_checkers
+from raftmon.driver.analysis.results.node_failures import exceeds_promises
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.verdict import check_nodes, run_checkers
 from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import ClientFleet
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.health import has_lasting_rules, nodes_answering, quorum_answers
+from raftmon.driver.run.cluster.health import await_recovery, has_lasting_rules, nodes_answering, note_processes
+from raftmon.driver.run.cluster.plan import record_declarations
 from raftmon.driver.run.cluster.restored_keys import clear_workload_keys
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
@@ -71,6 +71,8 @@ class FaultTrialResult:
     began_ns: int | None = None
     history: bytes = b""
     """The contents of history.jsonl, if the trial failed."""
+    declarations: dict[str, Any] = field(default_factory=dict)
+    """Those of the adapter, for config.json."""
     cluster: str | None = None
     """The cluster's folder, if that is kept."""
     own_failure: RaftmonError | None = None
@@ -94,7 +96,7 @@ class FaultExecutor:
         self._plan = plan
         self._folder = folder
         self._new_violations = new_violations(cluster.folder.path)
-        self._survives = tuple(hooks(cluster.adapter).survives)
+        self._declarations = record_declarations(cluster.adapter)
         self._faults: list[FaultRow] = []  # of all trials, because damage may show in a later one
 
     def execute(self, case: FaultCase) -> FaultTrialResult:
@@ -113,7 +115,7 @@ class FaultExecutor:
             return self._run_trial(case)
         except _ClientsNotConnected as failure:
             # Clients also time out on a busy machine. Only the nodes show whether an earlier trial damaged them.
-            if self._must_recover() and (trouble := self._await_recovery(self._plan.config.start_timeout_s)):
+            if self._must_recover() and (trouble := self._await_recovery(RunFacts(), must_recover=True)):
                 raise RaftmonError(trouble) from failure
             return FaultTrialResult(trouble=str(failure.error), own_failure=failure.error)
 
@@ -122,6 +124,7 @@ class FaultExecutor:
         config = _config_of_trial(self._plan.config, case.number)
         folder = RunFolder(self._folder / "trials" / f"{case.number:05}")
         folder.path.mkdir(parents=True)
+        folder.save_config({"config": config.to_json(), **self._declarations})
         clear_workload_keys(cluster, config.workload, config.workload_parameters())
 
         with open_messages(cluster.folder.path) as database:
@@ -131,18 +134,20 @@ class FaultExecutor:
             self._faults += map(_without_heal_timeout, records)
 
             must_recover = self._must_recover()
-            trouble = self._await_recovery(config.start_timeout_s if must_recover else _RECOVER_S)
+            faults_so_far = [dict(fault) for fault in self._faults]
+            facts = RunFacts(began_ns=began_ns, ended_ns=time.monotonic_ns(), faults=faults_so_far)
+            trouble = self._await_recovery(facts, must_recover=must_recover)
             work = workload(config.workload, config.workload_parameters())
-            final_reads = read_back(cluster, work, config.op_timeout_s, folder, most_s=_FINAL_READS_S)
+            facts.final_reads = read_back(cluster, work, config.op_timeout_s, folder, most_s=_FINAL_READS_S)
             ask_stores(cluster, _ASK_STORES_S, folder)
+            trouble = trouble or self._describe_first_exit()
+            note_processes(cluster, facts)
 
             caught_up(cluster.folder.path, _DECODE_S)
             violations = self._new_violations()
             states = states_since(database, start_mark, _list_active_faults(fault_rows))
 
-        results = self._check_history(folder)
-        if trouble is not None:
-            results += self._check_recovery(began_ns, final_reads)
+        results = self._check(folder, facts)
         failing = {result.checker: result.sentence for result in results if result.valid is Valid.NO}
         if violations:
             failing["invariants"] = f"invalid: {violations[0]}"
@@ -156,15 +161,17 @@ class FaultExecutor:
             faults=fault_rows,
             began_ns=began_ns,
             history=folder.history.read_bytes() if failing else b"",
+            declarations=self._declarations,
         )
 
-    def _check_history(self, folder: RunFolder) -> list[Result]:
-        """Return the checkers' results for the history in a trial's folder."""
+    def _check(self, folder: RunFolder, facts: RunFacts) -> list[Result]:
+        """Check the history in a trial's folder, and the nodes, as a run does."""
+        cluster = self._cluster
         history = read_history(folder.path)
-        # A trial's folder has no config.json, which would have the promises.
-        history.meta.config = {**history.meta.config, "promises": dict(hooks(self._cluster.adapter).promises)}
-        nodes = self._cluster.topology.node_names()
-        return run_checkers(folder, history, self._plan.config.workload, nodes, trusted=True)
+        return [
+            *run_checkers(folder, history, self._plan.config.workload, cluster.topology.node_names(), trusted=True),
+            *check_nodes(cluster.folder, history, facts, cluster.read_counters(), cluster.folder.read_log()),
+        ]
 
     def _run_clients(
         self, folder: RunFolder, config: RunConfig, faults: list[PlannedFault], number: int
@@ -203,37 +210,23 @@ class FaultExecutor:
         may_be_hindered = any("@" not in rule for rule in config.rules)
         if config.rules or config.scripts:
             may_be_hindered |= has_lasting_rules(self._cluster)
-        return not (
-            config.allow_crash or may_be_hindered or exceeds_promises(self._faults, config.nodes, self._survives)
-        )
+        survives = self._declarations["survives"]
+        return not (config.allow_crash or may_be_hindered or exceeds_promises(self._faults, config.nodes, survives))
 
-    def _await_recovery(self, patience_s: float) -> str | None:
-        """Wait until every node serves, and return None. Otherwise return what is wrong with the cluster."""
-        deaths: list[str] = []
+    def _await_recovery(self, facts: RunFacts, *, must_recover: bool) -> str | None:
+        """Wait until every node serves, and return None. Otherwise return what is wrong with the cluster.
 
-        def is_decided() -> bool:
-            deaths.extend(self._cluster.deaths())
-            return bool(deaths) or self._all_serve()
+        Only a cluster that ``must_recover`` gets the full time, so only then do the ``facts`` say what did not serve.
+        """
+        if must_recover and not self._describe_first_exit():
+            await_recovery(self._cluster, facts, self._plan.config.op_timeout_s, lambda _text: None)
+            has_recovered = bool(facts.health_after) and not facts.not_serving
+        else:
+            has_recovered = bool(until(lambda: self._describe_first_exit() or self._all_serve(), _RECOVER_S))
+        return self._describe_first_exit() or (None if has_recovered else "not every node serves after the heal")
 
-        if not until(is_decided, patience_s):
-            return f"not every node serves {patience_s:g} s after the heal"
-        return deaths[0] if deaths else None
-
-    def _check_recovery(self, began_ns: int, final_reads: FinalReads) -> list[Result]:
-        """Judge a cluster that has not recovered, as a run is judged."""
-        cluster = self._cluster
-        facts = RunFacts(
-            began_ns=began_ns,
-            ended_ns=time.monotonic_ns(),
-            stayed_down=cluster.stayed_down(),
-            running=list(cluster.alive()),
-            final_reads=final_reads,
-            faults=[dict(fault) for fault in self._faults],
-        )
-        if not facts.stayed_down and self._must_recover():  # only then did the cluster get the full time
-            facts.health_after = quorum_answers(cluster, self._plan.config.op_timeout_s)
-        plan = {**self._plan.to_json(), "survives": self._survives}
-        return recovery_result(facts, plan, None, tampered(cluster.folder.path))
+    def _describe_first_exit(self) -> str | None:
+        return next((death.describe() for death in self._cluster.lives.list_exits()), None)
 
     def _all_serve(self) -> bool:
         self._cluster.check_alive()

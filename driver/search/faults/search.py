@@ -241,7 +241,7 @@ class FaultTriage(Triage[FaultCase, FaultTrialResult]):
 def _save_as_run(trial: FaultTrialResult, config: RunConfig, store: Path) -> Path:
     """Save a failed trial as a run's folder, with its history, configuration and verdict. Return the path."""
     folder = RunFolder.create(store, f"found-{config.system_name}-{config.workload}")
-    folder.save_config({"config": config.to_json(), "nodes": {}})
+    folder.save_config({"config": config.to_json(), "nodes": {}, **trial.declarations})
     folder.history.write_bytes(trial.history)
 
     checkers = {

@@ -80,7 +80,7 @@ def test_the_plan_and_what_the_adapter_declares_are_saved_before_the_start(simul
         assert (folder.path / ".reserve").exists()
 
     vars(simulation.system).update(declared)
-    simulated_run.at["starting the cluster"] = check = Mock(side_effect=check_folder)
+    simulated_run.at["start clients"] = check = Mock(side_effect=check_folder)
 
     simulated_run.execute(seed="7")
 
@@ -132,7 +132,7 @@ def test_a_crash_is_shown_at_once_and_reaches_the_verdict(simulation, simulated_
     assert death.startswith(f"n3 ended by itself, with exit code {-CRASH}")
     assert simulated_run.messages == [death]
     assert (death in shown_at_work) == is_shown_at_work
-    assert [row["node"] for row in facts.stayed_down] == ["n3"]
+    assert [row["node"] for row in facts.exits] == ["n3"]
     assert facts.running == ["n1", "n2"]
 
 
@@ -146,7 +146,7 @@ def test_a_node_that_a_rule_killed_is_restarted_and_awaited(simulation, simulate
     facts = simulated_run.execute(duration_s=5).facts
 
     assert simulated_run.messages[0].startswith("n3 killed by rule mine")
-    assert simulated_run.messages[1:] == ["waiting for n3 to serve after a restart, for at most 20 s"]
+    assert simulated_run.messages[1:] == ["waiting for n3 to serve, for at most 20 s"]
     assert (facts.deaths, facts.running) == ([], NODES)
 
 
@@ -158,7 +158,7 @@ def test_the_rules_are_lifted_for_the_final_reads_and_the_nodes_get_time_to_reco
     assert facts.lifted_rules == ["mine"]
     assert simulated_run.messages == [
         "lifted rule mine (n1->n2 drop) for the recovery and the final reads",
-        "waiting for n2 to serve without your rules, for at most 15 s",
+        "waiting for n2 to serve, for at most 20 s",
     ]
     assert simulation.time.elapsed_s >= 10
 

@@ -95,7 +95,7 @@ def test_a_phase_that_lasts_says_for_how_long_it_has_and_may(monkeypatch):
             assert said.acquire(timeout=30)
     screen.close()
     text = console.file.getvalue()
-    assert "final reads: 0 s (at most 60 s, plus --start-timeout after restarts)" in text
+    assert "final reads: 0 s (at most 60 s, plus --start-timeout for late nodes)" in text
     assert all(f"{phase}: 0 s ({limits})" in text for phase, limits in PHASES.items())
 
 

@@ -52,11 +52,14 @@ class Unhashed:
 def judged(tmp_path, monkeypatch):
     monkeypatch.setattr(final_reads, "_CATCH_UP_S", 0.01)
 
-    def judge(stores, system=Stores, options=None):
+    def judge(stores, system=Stores, options=None, added=(), paused=()):
+        """The members that were ``added`` have no store, so they never respond."""
         nodes = [SimpleNamespace(name=name) for name in stores]
+        voters = [*nodes, *(SimpleNamespace(name=name) for name in added)]
         folder = RunFolder(Path(tempfile.mkdtemp(dir=tmp_path)))
         folder.save("config.json", {"config": {"options": options}})
-        hosts = {"topology": SimpleNamespace(nodes=nodes), "list_voters": lambda: nodes}
+        hosts = {"topology": SimpleNamespace(nodes=nodes), "list_voters": lambda: voters}
+        hosts |= {"alive": lambda: [*stores, *added], "stopped": lambda name: name in paused}
         ask_stores(SimpleNamespace(adapter=system(stores), folder=folder, **hosts), 1.0)
         return stores_result(folder, list(stores))[0]
 
@@ -172,3 +175,13 @@ def test_binary_keys_are_paged_and_compared_by_their_bytes(judged, monkeypatch):
     assert [parse_bytes(spell_bytes(key)) for key in common] == common
     result = judged({"n1": (40, 9, [*common, b"\xfe"]), "n2": (40, 9, common)}, Binary)
     assert result.details["stores"]["n2"]["keys"] == {r"\xfe": None}
+
+
+def test_an_added_member_must_respond_unless_a_test_has_halted_it(judged):
+    class Deaf(Stores):
+        def applied_index(self, node, timeout_s):
+            return None if node.name == "n4" else super().applied_index(node, timeout_s)
+
+    stores = dict.fromkeys(("n1", "n2", "n3"), (40, 9, GOOD))
+    assert "n4 never reported its hash" in judged(stores, Deaf, added=["n4"]).sentence
+    assert judged(stores, Deaf, added=["n4"], paused=["n4"]).valid is Valid.YES

@@ -12,7 +12,9 @@ from raftmon.driver.scenarios import runner, stage
 from raftmon.driver.scenarios.loader import AFFECTED, LoadedScenario
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.binaries.servers import ServerMissing
+from raftmon.setup.errors import InputError
 from tests.support.command_line import raftmon
 
 
@@ -26,6 +28,7 @@ def test_the_number_of_clients_reaches_the_clients(monkeypatch: pytest.MonkeyPat
 
     monkeypatch.setattr(stage.FaultWorkers, "run_schedule", lambda *_: [])
     made = SimpleNamespace(inner=None, clients=SimpleNamespace(working=working), _scenario_folder=None, _seed="1")
+    made.cluster = SimpleNamespace(activity=SimpleNamespace(faults=[]))
     assert Stage.work_under(made, "none", 0.01, "register", "seed", clients=2, keys=5) == []  # type: ignore[arg-type]
     assert given == [("register",), {"at_least": 0, "clients": 2, "keys": 5}]
 
@@ -94,3 +97,11 @@ def test_the_stage_does_what_the_docs_say(tmp_path: Path) -> None:
     done = raftmon("reproduce", tour, "--store", tmp_path, "--json")
     assert done.returncode == 0, done.stdout + done.stderr
     assert json.loads(done.stdout)["affected"]["sentences"] == ["each step did what it says"]
+
+
+def test_a_misspelt_check_is_refused(tmp_path: Path) -> None:
+    folder = RunFolder(tmp_path)
+    made = object.__new__(Stage)
+    made.inner = SimpleNamespace(folder=folder)  # type: ignore[assignment]
+    with pytest.raises(InputError, match=r"unknown check 'recovry' \(available: .*register.*recovery"):
+        made.broken("register", "recovry", workload="register")

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 import pytest
 
 from raftmon.driver.cli import main
+from raftmon.driver.run.cluster import lifecycle
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
-from raftmon.driver.storage.crashes import list_crashed_stops, list_crashes
+from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing import observed_cluster
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.waiting import until
 from tests.driver.analysis.results.test_verdict_assembly import Run
 from tests.driver.run.cluster import simulation as simulation_module
 from tests.driver.run.conftest import simulation, virtual_time  # noqa: F401
@@ -53,10 +53,10 @@ def test_only_the_known_crash_of_a_removed_member_is_borne(
     request, monkeypatch, last_word, members, is_replaced, counts
 ):
     monkeypatch.setattr(simulation_module, "Cluster", observed_cluster.ObservedCluster)
-    monkeypatch.setattr(observed_cluster, "_REMOVAL_S", 0)
+    monkeypatch.setattr(lifecycle, "_REMOVAL_S", 0)
+    monkeypatch.setattr(lifecycle, "capability", lambda *_: SimpleNamespace(members=lambda *_: members))
     world = request.getfixturevalue("simulation")
     cluster = world.start(system="etcd")
-    cluster.capability = lambda _kind: SimpleNamespace(members=lambda *_: members)
     log = cluster.node_processes["n3"].log
     with log.open("a") as file:
         print(last_word, file=file)
@@ -69,21 +69,6 @@ def test_only_the_known_crash_of_a_removed_member_is_borne(
     (sentence,) = list_crashes(cluster.folder)
     assert sentence.endswith(f"{last_word} (log: {log})")
     assert last_word in log.read_text()
-
-
-@pytest.mark.parametrize(("exit_code", "is_crash"), [(0, False), (143, False), (1, True)])
-def test_a_stop_that_ends_in_a_crash_has_a_warning(simulation, exit_code, is_crash):  # noqa: F811
-    handler = f"echo {PANIC}; exit {exit_code}"
-    simulation.system.programs["n2"] = ["sh", "-c", f"trap '{handler}' TERM; echo ready; sleep 600 & wait"]
-    cluster = simulation.start()
-    assert until(cluster.node_processes["n2"].output, 30, 0.01)
-
-    for node in ("n1", "n2", "n2"):
-        cluster.stop(node, grace_s=30)
-
-    expected = [f"n2 ended with exit code 1 after SIGTERM: {PANIC}"] if is_crash else []
-    assert list_crashed_stops(cluster.folder.read_log()) == expected
-    assert (PANIC in cluster.folder.events.read_text()) == is_crash
 
 
 @pytest.mark.parametrize("is_named", [True, False])

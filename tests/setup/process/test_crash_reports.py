@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftmon.setup.process.crash_reports import find_error
+from raftmon.setup.process.crash_reports import find_error, has_crashed
 
 NODE = "\n    at main.js:5\n\nNode.js v20.20.2"
 
@@ -24,3 +24,25 @@ NODE = "\n    at main.js:5\n\nNode.js v20.20.2"
 )
 def test_the_error_is_found(before, error, after):
     assert find_error(f"{before}{error}{after}".splitlines()) == error.replace("\n", " ")
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "output", "is_crash"),
+    [
+        (2, "panic: close of closed channel\n\ngoroutine 7 [running]:", True),
+        (1, 'Traceback (most recent call last):\n  File "server.py", line 9\nKeyError: 3', True),
+        (101, "thread 'main' panicked at src/main.rs:4:5:\nno log", True),
+        (1, "java.io.IOException: closed\n\tat Log.flush(Log.java:7)", True),
+        (-11, "", True),
+        (134, "Aborted", True),
+        (1, "[INFO] agent: Exit code: code=1", False),
+        (1, "SIGTERM received", False),
+        (2, "", False),
+        (143, "java.lang.InterruptedException\n\tat Queue.take(Queue.java:7)", False),
+        (0, "Traceback (most recent call last):\nBrokenPipeError", False),
+        (1, "Traceback (most recent call last):\nKeyboardInterrupt", False),
+        (-15, "", False),
+    ],
+)
+def test_a_crash_is_a_panic_a_traceback_or_a_fatal_signal(exit_code, output, is_crash):
+    assert has_crashed(exit_code, output.splitlines()) == is_crash

@@ -12,7 +12,8 @@ INTERNAL_MEMBERS = {
     "Target": """
         __init__ create star inspect_restored codecs monitor_pid why_monitor_died check_alive show_rule_output
         start_guard describe_hindrance lift_user_rules restore_user_rules begin_clock acts start_requested revive
-        find_removal_ns deaths take_deaths stayed_down restarted spawn list_voters
+        find_removal_ns deaths take_deaths list_exits restarted spawn list_voters
+        is_undisturbed read_counters has_left list_reported_roles start_limit_s
         find_busiest_group
         find_leader arm armed find_hit_links message_reach silence_hosts start_once_with program application_hosts
     """,

@@ -8,7 +8,7 @@ from functools import partial
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Leader
 from raftmon.driver.analysis.anomalies.known_bugs import Precondition
-from raftmon.driver.run.faults.membership import read_roles
+from raftmon.driver.run.cluster.members import read_roles
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.features import REQUEST_S, await_result
 from raftmon.driver.testing.scripts.features.crossing import Crossing, mark_event

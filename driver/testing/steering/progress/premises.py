@@ -6,7 +6,7 @@ import contextlib
 import sqlite3
 
 from raftmon.adapters.hooks import hooks
-from raftmon.driver.analysis.results.recovery import exceeds_promises
+from raftmon.driver.analysis.results.node_failures import exceeds_promises
 from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.observed_cluster import ObservedCluster

@@ -122,7 +122,9 @@ def test_a_read_of_a_value_that_nobody_wrote_makes_it_invalid(run):
 
 def test_a_node_that_stayed_down_makes_it_invalid(run):
     crash = {"node": "n2", "program": "n2", "at_ns": run.facts.ended_ns}
-    valid, failed = outcome(run.judge(stayed_down=[crash], running=["n1", "n3"]))
+    valid, failed = outcome(
+        run.judge(exits=[{**crash, "exit_code": 2, "how": "by itself", "stayed_down": True}], running=["n1", "n3"])
+    )
     assert (valid, failed["recovery"]) == (Valid.NO, "invalid")
 
 

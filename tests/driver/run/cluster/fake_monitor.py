@@ -63,6 +63,9 @@ class FakeMonitor:
         acts = [asdict(act) for act in self.signals.summarize_acts()]
         return {"rules": rules, "rule_owners": self.owners, "node_acts": acts, **self.counters}
 
+    def windows(self):
+        return {}
+
     def held(self):
         return self.held_messages
 

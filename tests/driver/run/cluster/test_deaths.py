@@ -2,14 +2,18 @@
 
 import signal
 import subprocess
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
+from raftmon.driver.run.cluster import lifecycle
 from raftmon.driver.run.cluster.lives import NodeLives
+from raftmon.driver.storage.crashes import list_crashes
 from raftmon.monitor.control.client import MonitorGone
 from raftmon.monitor.rules.actions.kinds import Pause
 from raftmon.setup.process.node import NodeProcess
+from raftmon.setup.util.waiting import until
 from tests.driver.run.cluster.fake_system import SLEEP
 from tests.driver.run.cluster.leaks import LeakWatch
 from tests.driver.run.cluster.simulation import CRASH, read_events
@@ -33,20 +37,64 @@ def test_an_exit_is_reported_and_logged_once(simulation, exit_code):
 
     cluster.kill("n2")
     assert cluster.deaths() == []
-    assert len(cluster.stayed_down()) == 1
+    assert len(cluster.list_exits()) == 1
     assert [event["exit_code"] for event in read_events(cluster.folder, "node died")] == [exit_code]
 
 
 @pytest.mark.parametrize("then", ["kill", "start"])
-@pytest.mark.parametrize(("exit_code", "deaths"), [(0, 0), (1, 1)])
-def test_only_an_orderly_exit_is_forgotten_if_the_driver_acts_on_the_node(simulation, then, exit_code, deaths):
+@pytest.mark.parametrize("exit_code", [0, 1])
+def test_an_exit_is_not_forgotten_if_the_driver_acts_on_the_node(simulation, then, exit_code):
     cluster = restart_and_exit(simulation, exit_code)
     cluster.node_processes["n2"].replace(SLEEP, {})
 
     getattr(cluster, then)("n2")
 
-    assert len(read_events(cluster.folder, "node died")) == deaths
-    assert len(cluster.deaths()) == deaths
+    assert len(read_events(cluster.folder, "node died")) == 1
+    assert [row["stayed_down"] for row in cluster.list_exits()] == [then == "kill"]
+
+
+@pytest.mark.parametrize(
+    ("ending", "members", "is_death"),
+    [
+        ("exit 0", ["n1", "n3"], False),
+        ("exit 1", ["n1", "n3"], False),
+        ("echo 'panic: no such member'; exit 2", ["n1", "n3"], True),
+        ("exit 0", ["n1", "n2", "n3"], True),
+    ],
+)
+def test_a_removed_member_may_exit_but_not_crash(simulation, monkeypatch, ending, members, is_death):
+    cluster = simulation.start()
+    monkeypatch.setattr(lifecycle, "capability", lambda *_: SimpleNamespace(members=lambda *_: members))
+    simulation.system.programs["n2"] = ["sh", "-c", ending]
+
+    cluster.start_as("n2", None, [])
+    simulation.await_end("n2")
+
+    assert bool(cluster.list_exits()) == bool(list_crashes(cluster.folder)) == is_death
+
+
+@pytest.mark.parametrize(
+    ("handler", "how"),
+    [
+        ("exit 0", None),
+        ("echo SIGTERM received; exit 1", None),
+        ("echo 'panic: close of closed channel'; exit 2", "crash in a stop"),
+        ("kill -USR1 $$", "crash in a stop"),
+        ("sleep 600", "hang in a stop"),
+    ],
+)
+def test_a_stop_fails_by_a_crash_or_a_hang(simulation, handler, how):
+    earlier_output = "echo 'Traceback (most recent call last):'"
+    simulation.system.programs["n2"] = ["sh", "-c", f'trap "{handler}" TERM; {earlier_output}; sleep 600 & wait']
+    cluster = simulation.start()
+    assert until(cluster.node_processes["n2"].output, 30, 0.01)
+
+    for node in ("n1", "n2", "n2"):
+        cluster.stop(node, grace_s=0 if node == "n2" and how == "hang in a stop" else 30)
+
+    assert [(row["node"], row["how"]) for row in cluster.list_exits()] == ([("n2", how)] if how else [])
+    assert len(list_crashes(cluster.folder)) == (how == "crash in a stop")
+    assert cluster.deaths() == []
 
 
 @pytest.mark.parametrize("is_monitor_gone", [False, True])
@@ -59,7 +107,7 @@ def test_a_kill_from_outside_is_a_death_even_after_a_pause_by_a_rule(simulation,
     simulation.processes["n2"].kill()
     simulation.await_end("n2")
 
-    assert [(row["node"], row["exit_code"]) for row in cluster.stayed_down()] == [("n2", -signal.SIGKILL)]
+    assert [(row["node"], row["exit_code"]) for row in cluster.list_exits()] == [("n2", -signal.SIGKILL)]
     assert not cluster.lives.is_paused_by_rule("n2")
 
 

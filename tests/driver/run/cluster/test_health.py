@@ -1,6 +1,7 @@
 """Whether a cluster serves, and how long it may take to recover."""
 
 import threading
+import time
 from concurrent.futures import Future
 from math import inf
 from types import SimpleNamespace
@@ -12,14 +13,14 @@ from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.driver.run.cluster.health import (
     allow_for_elections,
     await_quorum,
-    await_reconnected,
-    await_restarted,
+    await_voters,
     nodes_answering,
     quorum_answers,
 )
 from raftmon.driver.run.cluster.options import ClusterOptions
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Topology
+from raftmon.setup.util.events import SendersCut, SendersJoined
 from tests.driver.run.cluster.fake_monitor import FakeMonitor
 
 
@@ -113,31 +114,40 @@ def test_the_death_of_the_monitor_ends_the_wait_for_a_quorum(virtual_time):
         await_quorum(cluster, 2, 1, print)
 
 
-@pytest.mark.parametrize(("age_s", "serves_at_s", "waited_s"), [(0, 0, 0), (0, 1, 1), (58, inf, 2), (61, inf, 0)])
-def test_a_restarted_node_is_awaited_for_a_time_after_its_start(virtual_time, age_s, serves_at_s, waited_s):
-    cluster = RecoveringCluster(virtual_time, [inf, serves_at_s])
-    cluster.restarted = Mock(return_value={"n2": virtual_time.monotonic_ns() - age_s * 10**9})
+@pytest.mark.parametrize(("serves_at_s", "late"), [(0, {}), (7, {}), (inf, {"n2": 20})])
+def test_each_running_voter_has_the_start_timeout_to_serve(simulation, serves_at_s, late):
+    cluster = simulation.start()
+    cluster.pause("n3")
+    simulation.system.ready_at_s.update(n2=serves_at_s, n3=inf)
     messages = []
 
-    await_restarted(cluster, 60, 1, messages.append)
+    assert await_voters(cluster, 1, messages.append) == pytest.approx(late, abs=3)
 
-    assert round(virtual_time.elapsed_s) == waited_s
-    assert messages == (["waiting for n2 to serve after a restart, for at most 60 s"] if waited_s else [])
-
-
-def test_no_node_is_queried_if_none_was_restarted():
-    cluster = SimpleNamespace(topology=Topology.star(2), restarted=dict, serves=Mock())
-
-    await_restarted(cluster, 60, 1, print)
-
-    cluster.serves.assert_not_called()
+    assert simulation.time.elapsed_s >= min(serves_at_s, 20)
+    assert messages == (["waiting for n2 to serve, for at most 20 s"] if serves_at_s else [])
 
 
-@pytest.mark.parametrize("serves_at_s", [0, 2])
-def test_only_running_nodes_are_awaited_after_rules_were_lifted(virtual_time, serves_at_s):
-    messages = []
+def test_an_added_voter_must_serve_and_a_learner_need_not(simulation):
+    cluster = simulation.start()
+    cluster.start_fresh("n4", ["n1", "n2", "n3", "n4"])
+    cluster.member_roles.update(n2="learner", n4="voter")
+    simulation.system.ready_at_s.update(n2=inf, n4=inf)
 
-    await_reconnected(RecoveringCluster(virtual_time, [0, serves_at_s, inf], down=["n3"]), 1, messages.append)
+    assert list(await_voters(cluster, 1, print)) == ["n4"]
 
-    assert round(virtual_time.elapsed_s) == serves_at_s
-    assert messages == (["waiting for n2 to serve without your rules, for at most 15 s"] if serves_at_s else [])
+
+def test_a_node_that_the_others_have_removed_need_not_serve(simulation):
+    cluster = simulation.start()
+    cluster.list_reported_roles = lambda _node: ["voter", "removed"]
+    simulation.system.ready_at_s.update(n2=inf)
+
+    assert await_voters(cluster, 1, print) == {}
+
+
+def test_a_node_has_further_time_for_the_backoff_after_a_long_cut(simulation):
+    cluster = simulation.start()
+    cluster.log.record(SendersCut(name="cut", links=["n1->n2"], time_ns=time.monotonic_ns() - 40 * 10**9))
+    cluster.log.record(SendersJoined(name="cut", time_ns=time.monotonic_ns()))
+    simulation.system.ready_at_s.update(n2=50)
+
+    assert await_voters(cluster, 1, print) == {}

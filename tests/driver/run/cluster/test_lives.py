@@ -32,7 +32,7 @@ from tests.driver.run.cluster.simulation import leave_hosts_alone
 
 SERVER = ["sleep", "600"]
 CRASH = signal.SIGUSR1  # it leaves no core file
-QUERIES = ("acts", "alive", "crashes", "stayed_down", "restarted")
+QUERIES = ("acts", "alive", "crashes", "list_exits", "restarted")
 
 
 @pytest.fixture(autouse=True)
@@ -139,7 +139,7 @@ def test_the_reported_crashes_are_the_real_ones_whatever_is_asked(game, seed, qu
 
     assert len(described + cluster.acts()) == game.signals_of_rules > 1000
     assert len(game.crashed) > 3
-    assert sorted(crash["node"] for crash in cluster.crashes()) == sorted(game.crashed)
+    assert sorted(crash.node for crash in cluster.crashes()) == sorted(game.crashed)
     assert sorted(node for node, _ in cluster.take_deaths()) == sorted(game.crashed)
     assert cluster.deaths() == []
 
@@ -166,10 +166,10 @@ def test_the_kill_of_an_earlier_process_excuses_no_crash(game):
     game.cluster.start("n1")
     assert "n1 killed by rule r1" in game.cluster.acts()[0]
     game.crash("n1")
-    assert [(row["node"], row["exit_code"]) for row in game.cluster.stayed_down()] == [("n1", -CRASH)]
+    assert [(row["node"], row["exit_code"]) for row in game.cluster.list_exits()] == [("n1", -CRASH)]
 
     game.cluster.start("n1")
-    assert game.cluster.stayed_down() == []
+    assert [row["stayed_down"] for row in game.cluster.list_exits()] == [False]
     assert len(game.cluster.crashes()) == 1
 
 
@@ -178,7 +178,7 @@ def test_a_kill_that_comes_too_late_excuses_no_crash(game):
     game.kill_by_rule("n1")
     game.cluster.revive()
     game.cluster.kill("n1")
-    assert [row["node"] for row in game.cluster.stayed_down()] == ["n1"]
+    assert [row["node"] for row in game.cluster.list_exits()] == ["n1"]
 
 
 def test_a_kill_is_known_after_more_signals_than_the_monitor_keeps(tmp_path, monkeypatch):
@@ -204,7 +204,7 @@ def test_a_crash_has_its_own_time_and_not_that_of_the_question(game):
     game.crash("n1")
     assert until(lambda: life.ended_ns is not None, 30)
     asked_ns = time.monotonic_ns()
-    assert game.cluster.crashes()[0]["at_ns"] < asked_ns
+    assert game.cluster.crashes()[0].at_ns < asked_ns
 
 
 def test_a_program_beside_the_server_crashes_unless_a_rule_kills_its_node(tmp_path):
@@ -213,7 +213,7 @@ def test_a_program_beside_the_server_crashes_unless_a_rule_kills_its_node(tmp_pa
         sentinels[0].send_signal(CRASH)
         game.kill_by_rule("n2")
         assert until(lambda: all(sentinel.status() == psutil.STATUS_ZOMBIE for sentinel in sentinels), 30)
-        assert [row["program"] for row in game.cluster.crashes()] == ["sentinel of n1"]
+        assert [crash.program for crash in game.cluster.crashes()] == ["sentinel of n1"]
         assert len(game.cluster.deaths()) == 1
 
 

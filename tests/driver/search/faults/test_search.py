@@ -233,12 +233,13 @@ def late_clients(monkeypatch, tmp_path: Path) -> MagicMock:
     fleet = MagicMock()
     fleet.wait_connected.side_effect = RaftmonError("client host c1 was not connected within 25 s")
     monkeypatch.setattr(executor, "ClientFleet", lambda *_: fleet)
-    monkeypatch.setattr(executor, "nodes_answering", lambda cluster, _timeout_s: cluster.topology.nodes)
-    for name in ("new_violations", "hooks", "open_messages", "mark"):
+    monkeypatch.setattr(executor, "await_recovery", lambda _cluster, facts, *_: setattr(facts, "health_after", True))
+    monkeypatch.setattr(executor, "record_declarations", lambda _adapter: {"survives": []})
+    for name in ("new_violations", "open_messages", "mark"):
         monkeypatch.setattr(executor, name, MagicMock())
 
     cluster = MagicMock(restore_count=0)
-    cluster.deaths.return_value = []
+    cluster.lives.list_exits.return_value = []
     cluster.why_monitor_died.return_value = None
     first_executor = executor.FaultExecutor(cluster, MagicMock(config=RunConfig(system="memory")), tmp_path)
     execute_others = Cluster.execute
@@ -261,7 +262,7 @@ def test_clients_that_time_out_on_a_serving_cluster_are_no_finding(explorer, lat
 
 
 def test_a_dead_node_that_keeps_clients_from_connecting_is_reported(explorer, late_clients, tmp_path: Path) -> None:
-    late_clients.deaths.return_value = ["n2 ended by itself"]
+    late_clients.lives.list_exits.return_value = [MagicMock(describe=lambda: "n2 ended by itself")]
     search, _, _ = explorer(tmp_path)
     (incident,) = explore(search, 3).incidents
     assert "n2 ended by itself" in incident["sentence"]

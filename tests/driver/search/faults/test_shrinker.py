@@ -155,6 +155,7 @@ def test_a_scenario_of_a_users_files_plays_from_any_folder(tmp_path: Path, monke
     monkeypatch.setattr(stages.FaultWorkers, "run_schedule", lambda _cluster, faults, *_: played.append(faults) or [])
     clients = SimpleNamespace(working=lambda *_, **_options: contextlib.nullcontext())
     stage = SimpleNamespace(scenario=scenario, inner=None, clients=clients, _seed="1", _scenario_folder=loaded.folder)
+    stage.cluster = SimpleNamespace(activity=SimpleNamespace(faults=[]))
     stage.work_under = functools.partial(stages.Stage.work_under, stage)
     stage.broken = lambda *_checkers: None
     loaded.play(stage)

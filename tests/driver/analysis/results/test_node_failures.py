@@ -1,12 +1,15 @@
-"""A node that is gone, and a cluster that does not serve again, are wrong where the system promises to survive it."""
+"""When a node has failed: each case of the rule, and each of its premises and excuses."""
 
 import pytest
 
 from raftmon.adapters.hooks import CRASH, POWER_CUT, SURVIVES
-from raftmon.driver.analysis.results.recovery import recovery_result
-from raftmon.driver.analysis.results.results import FinalReads, RunFacts
+from raftmon.driver.analysis.results.node_failures import recovery_result
+from raftmon.driver.analysis.results.results import ExitKind, FinalReads, RunFacts
 from raftmon.driver.checkers.base import Valid
+from raftmon.driver.histories.history import NEVER
 from raftmon.driver.run.faults.registry import fault_kind
+from raftmon.setup.util.events import MemberChanged, NodeKilled, NodePaused, NodeStarted, NodeStopped
+from raftmon.setup.util.run_log import RunLog
 
 S = 1_000_000_000
 NODES = ("n1", "n2", "n3")
@@ -20,19 +23,22 @@ def fault(name, *nodes, at_s=1, until_s=3, error=None):
     return {"name": name, "did": "it", "nodes": list(nodes), "hard": hard, "error": error, **times}
 
 
-def judged(*faults, ended=(), served=True, running=None, tampered=(), monitor=None, survives=SURVIVES, **config):
-    down = [{"node": node, "program": node, "at_ns": at_s * S} for node, at_s in ended]
-    facts = RunFacts(
-        began_ns=0,
-        ended_ns=9 * S,
-        health_after=served,
-        final_reads=READ if served else UNREAD,
-        faults=list(faults),
-        stayed_down=down,
-        running=[node for node in NODES if node not in dict(ended)] if running is None else running,
-    )
+def exited(node, at_s, how=ExitKind.BY_ITSELF, *, exit_code=2, grace_s=30.0, stayed_down=True):
+    row = {"node": node, "program": node, "at_ns": at_s * S, "exit_code": exit_code}
+    return {**row, "how": how, "grace_s": grace_s, "stayed_down": stayed_down}
+
+
+def judged(
+    *faults, ended=(), served=True, running=None, tampered=(), monitor=None, survives=SURVIVES, seen=None, **config
+):
+    """``seen`` has further facts, the log's ``events``, and ``removed_ns``."""
+    seen = {"exits": [exited(*end) for end in ended], "final_reads": READ if served else UNREAD, **(seen or {})}
+    log = RunLog(seen.pop("events", ()))
+    removed_ns = seen.pop("removed_ns", NEVER)
+    running = [node for node in NODES if node not in dict(ended)] if running is None else running
+    facts = RunFacts(began_ns=0, ended_ns=9 * S, health_after=served, faults=list(faults), running=running, **seen)
     plan = {"config": {"start_timeout_s": 60, **config}, "nodes": dict.fromkeys(NODES), "survives": list(survives)}
-    found = recovery_result(facts, plan, monitor, tampered)
+    found = recovery_result(facts, plan, monitor, log, tampered, removed_ns)
     return (found[0].valid, found[0].sentence) if found else (None, "")
 
 
@@ -110,15 +116,12 @@ def test_a_silence_is_the_systems_once_the_rules_are_lifted(counts, spent, is_bl
     facts = RunFacts(0, 9 * S, health_after=False, final_reads=UNREAD, running=list(NODES), lifted_rules=["r1"])
     plan = {"config": {"rules": ["n1->n2 drop"]}, "nodes": dict.fromkeys(NODES)}
     monitor = {"finished": True, "rules": {"r1": counts}, "rules_spent": spent}
-    assert [result.valid for result in recovery_result(facts, plan, monitor)] == [Valid.NO] * is_blamed
+    assert [result.valid for result in recovery_result(facts, plan, monitor, RunLog())] == [Valid.NO] * is_blamed
 
 
 @pytest.mark.parametrize(("exit_code", "valid"), [(-9, Valid.UNKNOWN), (2, Valid.NO)])
 def test_a_python_rule_may_have_killed_a_node_by_itself(exit_code, valid):
-    ended = {"node": "n2", "program": "n2", "at_ns": S, "exit_code": exit_code}
-    facts = RunFacts(0, 9 * S, health_after=True, stayed_down=[ended], running=["n1", "n3"])
-    (result,) = recovery_result(facts, {"config": {"scripts": ["mine.py"]}, "nodes": dict.fromkeys(NODES)}, None)
-    assert result.valid is valid
+    assert judged(seen={"exits": [exited("n2", 1, exit_code=exit_code)]}, scripts=["mine.py"])[0] is valid
 
 
 @pytest.mark.parametrize("counter", ["queue_user_dropped", "queue_kernel_dropped", "queue_id_gaps", "gap_dropped"])
@@ -148,4 +151,89 @@ def test_a_silence_that_something_explains_accuses_nobody():
     assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop"]) == (None, "")
     assert judged(served=False, monitor={"finished": True, "copies_lost": 9}) == (None, "")
     assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop @0s..2s"])[0] is Valid.NO
-    assert recovery_result(RunFacts(), {"config": {}, "nodes": {"n1": {}}}, None) == [], "an older run"
+    assert recovery_result(RunFacts(), {"config": {}, "nodes": {"n1": {}}}, None, RunLog()) == [], "an older run"
+
+
+@pytest.mark.parametrize("exit_code", [0, 2, -9, -15])
+def test_a_later_start_undoes_no_exit(exit_code):
+    exits = [exited("n2", 2, exit_code=exit_code, stayed_down=False)]
+    valid, sentence = judged(fault("slow-disk", "n2"), seen={"exits": exits})
+    assert valid is Valid.NO
+    assert sentence.startswith("invalid: n2 ended by itself at 2.0 s. ")
+
+
+def test_a_member_that_a_users_own_tool_has_removed_may_exit_or_refuse_clients():
+    def judge_exit(at_s, exit_code, events=()):
+        return judged(seen={"exits": [exited("n2", at_s, exit_code=exit_code)], "removed_ns": 3 * S, "events": events})
+
+    assert judge_exit(4, 0) == (None, "")
+    assert judge_exit(2, 0)[0] is judge_exit(4, 2)[0] is Valid.NO
+    assert judge_exit(4, 0, [MemberChanged(node="n3", role="removed", time_ns=3 * S)])[0] is Valid.NO
+    assert judged(seen={"not_serving": {"n2": 60}, "removed_ns": 3 * S}) == (None, "")
+
+
+def test_the_kills_and_stops_of_a_test_count_against_what_the_system_survives():
+    restart = [NodeStopped(node="n2", time_ns=S), NodeStarted(node="n2", time_ns=2 * S)]
+    seen = {"events": restart, "not_serving": {"n2": 60}}
+    assert judged(seen=seen, survives=[]) == (None, "")
+    assert judged(seen=seen, survives=[CRASH])[0] is Valid.NO
+    assert judged(seen={**seen, "events": [*restart, NodeKilled(node="n3", time_ns=S)]}, survives=[CRASH])[0] is None
+
+
+@pytest.mark.parametrize("survives", [SURVIVES, ()])
+def test_a_crash_in_a_stop_counts_even_if_the_system_cannot_start_again(survives):
+    seen = {"exits": [exited("n2", 2, ExitKind.CRASH_IN_STOP)]}
+    valid, sentence = judged(fault("stop-n2", "n2"), seen=seen, survives=survives)
+    assert valid is Valid.NO
+    assert "n2 crashed in its graceful stop at 2.0 s" in sentence
+    assert judged(fault("full-disk", "n2"), seen=seen) == judged(seen=seen, allow_crash=True) == (None, "")
+
+
+def judge_hang(*faults, grace_s=30.0, events=(), monitor=None):
+    """n2 gets SIGTERM at 20 s."""
+    stop = {**fault("stop-n2", "n2", at_s=20, until_s=51), "mechanisms": ["kill"]}
+    exits = [exited("n2", 20, ExitKind.HANG_IN_STOP, exit_code=-9, grace_s=grace_s)]
+    events = [NodeKilled(node="n2", time_ns=50 * S, took_ns=30 * S), *events]
+    return judged(stop, *faults, seen={"exits": exits, "events": events}, monitor=monitor)
+
+
+def test_a_hang_in_a_stop_counts_with_a_quorum_and_the_full_grace_period():
+    valid, sentence = judge_hang()
+    assert valid is Valid.NO
+    assert "n2 did not end within 30 s of its SIGTERM at 20.0 s" in sentence
+    assert judge_hang(fault("halves", at_s=1, until_s=5))[0] is Valid.NO
+
+    assert judge_hang(grace_s=5) == (None, "")
+    assert judge_hang(events=[NodeStopped(node="n1", time_ns=19 * S)]) == (None, "")
+    assert judge_hang(events=[NodePaused(node="n3", time_ns=30 * S)]) == (None, "")
+    assert judge_hang(events=[MemberChanged(node="n2", role="removed", time_ns=S)]) == (None, "")
+    assert judge_hang(fault("slow-disk", "n2", at_s=25, until_s=60)) == (None, "")
+    assert judge_hang(fault("halves", at_s=1, until_s=15)) == (None, ""), "TCP may still back off"
+    assert judge_hang(monitor={"finished": True, "load": {"starved_ns": [[20 * S, 50 * S]]}})[0] is Valid.UNKNOWN
+
+
+def test_a_voter_that_runs_must_serve():
+    seen = {"not_serving": {"n2": 60.2}}
+    valid, sentence = judged(fault("kill-n2", "n2"), seen=seen)
+    assert valid is Valid.NO
+    assert "n2 ran after the last heal, and did not serve within 60 s" in sentence
+
+    assert judged(fault("wal-truncate", "n2"), seen=seen) == (None, "")
+    assert judged(fault("halves", error="it could not be healed"), seen=seen) == (None, "")
+    assert judged(seen=seen, rules=["n1->n2 drop"]) == judged(seen=seen, allow_crash=True) == (None, "")
+    assert judged(fault("clock-jump", "n2"), seen=seen)[0] is Valid.UNKNOWN
+    starved = {"finished": True, "load": {"starved_ns": [[10 * S, 50 * S]]}}
+    assert judged(seen=seen, monitor=starved)[0] is Valid.UNKNOWN
+
+
+def test_the_final_reads_decide_if_nodes_are_ready_only_together():
+    reads = FinalReads(5, 0, 0, {"n1": 5, "n2": 0, "n3": 5}, "refused")
+    valid, sentence = judged(served=False, seen={"not_serving": dict.fromkeys(NODES, 60), "final_reads": reads})
+    assert valid is Valid.NO
+    assert [node for node in NODES if node in sentence] == ["n2"]
+
+
+def test_the_facts_of_an_earlier_release_have_their_exits():
+    facts = RunFacts.from_json({"stayed_down": [{"node": "n2", "program": "n2", "at_ns": S}]})
+    assert judged(seen={"exits": facts.exits})[0] is Valid.NO
+    assert [row["node"] for row in facts.to_json()["stayed_down"]] == ["n2"]
