@@ -70,6 +70,9 @@ LONG = (
     "tests/examples/test_shards.py::test_a_bug_in_one_group_is_named_with_that_group[field",
     "tests/examples/test_shards.py::test_a_bug_in_one_group_is_named_with_that_group[path",
     "tests/examples/test_shards.py::test_a_broken_rule_names_the_group_of_the_keys",
+    # CI tries some cells of the table of bugs and entrances.
+    "tests/entrances/test_table.py::test_a_bug_is_reported[long-",
+    "tests/entrances/test_table.py::test_a_correct_server_passes[long-",
     # CI installs and runs raftmon without root in `make test-as-user`.
     "tests/setup/test_unprivileged.py",
 )
