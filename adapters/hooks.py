@@ -95,8 +95,10 @@ class AdapterHooks:
     ``list_alarms(node, timeout_s)``
         the names of the alarms that a node reports
     ``secret_options``
-        an attribute of the class: the names of the options that are never recorded or printed, such as ``("token",)``;
+        an attribute of the class: options that are secret although their names do not say so, such as ``("pin",)``;
         ``"user:password"`` stands for an option ``user`` in which only the part after the colon is secret
+    ``has_secrets``
+        whether the nodes or clients get a secret that is not an option; then reports and exports lack the logs
     ``login_masks``
         maps the bytes of a login on the wire to as many without the secret, which replace them in a run's recordings
     ``inspect_restored(node, timeout_s)``
@@ -130,6 +132,7 @@ class AdapterHooks:
     forcing_flags: Collection[str] = ()
     list_alarms: Any = lambda _node, _timeout_s: ()
     secret_options: Collection[str] = ()
+    has_secrets: bool = False
     login_masks: Mapping[bytes, bytes] = field(default_factory=dict)
     inspect_restored: Any = lambda _node, _timeout_s: None
     log_elections: Any = lambda: None

@@ -12,7 +12,7 @@ from typing import Any
 
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.declarations import SystemKind
-from raftmon.adapters.options import system_option
+from raftmon.adapters.options import format_system_option, system_option
 from raftmon.adapters.secret_options import hide_secrets, reveal_secrets
 from raftmon.adapters.user_programs import locate_server
 from raftmon.setup.binaries.servers import resolve
@@ -21,8 +21,8 @@ from raftmon.setup.plugins.names import by_name, declared, of_system, plain_spec
 from raftmon.setup.plugins.registry import kinds_of
 from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.util.file_names import has_suffix
-from raftmon.setup.util.secret_variables import hide_in_program
-from raftmon.setup.util.shell_commands import find_option_values
+from raftmon.setup.util.secret_variables import hide_in_program, hide_value, redact
+from raftmon.setup.util.shell_commands import find_option_values, replace_in_server_options
 
 DEFAULT_SYSTEM = "etcd"
 
@@ -93,14 +93,14 @@ def hide_option(system: str, text: str) -> str:
         return text
     name, value = system_option(text)
     hidden = hide_options(system, {name: value})[name]
-    return text if hidden == value else f"{name}={hidden}"
+    return text if hidden == value else format_system_option(name, hidden)
 
 
 def hide_in_command(words: Sequence[str], system: str = DEFAULT_SYSTEM) -> list[str]:
     """Return the arguments of raftmon or pytest without secrets. ``system`` applies unless they name one."""
     for _, _, value in find_option_values(words, "system"):
         system = value
-    hidden = list(words)
+    hidden = replace_in_server_options(words, hide_value)
     for index, before, value in find_option_values(words, "system-option"):
         hidden[index] = before + hide_option(system, value)
     for index, before, value in find_option_values(words, "client"):
@@ -219,7 +219,8 @@ def _create_adapter(factory: Any, options: Mapping[str, Any] | None, fixed: Mapp
         if options and not takes_options:
             raise InputError(f"the system {name} takes no options, but {', '.join(options)} was given")
         return factory(options, **fixed) if takes_options else factory(**fixed)
-    except InputError:
+    except InputError as error:
+        error.args = (redact(str(error)),)  # it may quote an option
         raise
     except Exception as error:
         raise InputError(f"the system {name} could not be made: {with_place(error)}") from error

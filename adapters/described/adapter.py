@@ -68,6 +68,7 @@ class DescribedAdapter:
         self._flags = given.words("server_flags")
         given.done()
 
+        self.has_secrets = self.description.keep_secrets()
         self._values = self.description.values
         self.here = self.description.path.parent
         self._separator = self._values.get("separator", ",")

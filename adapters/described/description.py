@@ -18,6 +18,7 @@ from raftmon.setup.plugins.registry import is_file
 from raftmon.setup.util.notices import notify_once
 from raftmon.setup.util.pasted_text import SPACE, describe_character
 from raftmon.setup.util.proto_files import compile_proto
+from raftmon.setup.util.secret_variables import keep_secrets
 from raftmon.setup.util.toml_files import parse_toml
 
 KEYS: dict[str, tuple[type | tuple[type, ...], str]] = {
@@ -65,6 +66,7 @@ _NEVER = "(?!)"
 _REQUIRED = ("node", "put", "get")
 REQUESTS = ("put", "get", "local_get", "cas")
 _OF_NODES = ("node", "init", "join", "peer", "separator", "files")
+_OF_COMMAND = ("node", "maelstrom", "init", "join")
 _NOT_WITH_MAELSTROM = (*_OF_NODES, *REQUESTS, *_DEFAULT_PATTERNS, "headers", "answers_before_commit")
 _USED_AS_WRITTEN = (*REQUESTS, "peer", "separator", *_DEFAULT_PATTERNS)
 """Keys in which a pasted space gets a warning. In a command, it is refused when the command is split."""
@@ -142,6 +144,18 @@ class Description:
         definition = re.compile(rf"""\s*\[*["']?{re.escape(key)}["']?\s*[=.\]]""")
         number = next((number for number, line in enumerate(self._lines, 1) if definition.match(line)), 1)
         return f"{self.path}, line {number}, {key}"
+
+    def keep_secrets(self) -> bool:
+        """Keep the secrets in the file's variables, nodes' commands and headers. Return whether there are any."""
+        secrets = []
+        for key in (*_OF_COMMAND, *REQUESTS):
+            value = self.values.get(key, ())
+            for template in [value] if isinstance(value, str) else value:
+                secrets += templates.list_template_secrets(template, only_variables=key in REQUESTS)
+        for name, template in self.values.get("headers", {}).items():
+            secrets += templates.list_template_secrets(template, name=name)
+        keep_secrets(secrets)
+        return bool(secrets)
 
     def apply_traits(self, defaults: RaftTraits) -> RaftTraits:
         """Return ``defaults`` with the traits that the file declares."""

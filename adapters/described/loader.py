@@ -27,6 +27,7 @@ class DescribedMaelstromAdapter(MaelstromAdapter):
     def __init__(self, options: Mapping[str, Any] | None = None) -> None:
         only_leader_answers = self.description.values.get("only_leader_answers")
         super().__init__({"only_leader_answers": only_leader_answers, **(options or {})})
+        self.has_secrets = self.description.keep_secrets()
         self.locate_node()
 
     def locate_node(self) -> list[str]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
+import shlex
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from urllib.parse import quote
@@ -12,6 +14,7 @@ from raftmon.adapters.user_programs import locate_program, locate_server, split_
 from raftmon.setup.errors import InputError, suggestion
 from raftmon.setup.process.environment import read_variable
 from raftmon.setup.topology import Host
+from raftmon.setup.util.secret_rule import Secret, find_secrets
 
 Words = Mapping[str, object]
 
@@ -112,6 +115,27 @@ def expand_variables(text: str) -> str:
         return value
 
     return _VARIABLE.sub(look_up, text)
+
+
+def list_template_secrets(template: str, *, name: str = "", only_variables: bool = False) -> list[Secret]:
+    """Return the secrets among a template's variables and words. ``name`` is that of a header.
+
+    With ``only_variables``, the file's own text has none, because a request may well name a key.
+    """
+    names = (match[1] or match[2] for match in _VARIABLE.finditer(template))
+    variables = {each: value for each in filter(None, names) if (value := read_variable(each))}
+
+    def expand(word: str) -> str:  # a missing variable is reported where the template is used
+        return _VARIABLE.sub(lambda match: variables.get(match[1] or match[2], match[0]), word)
+
+    words = [template]
+    if not name:
+        with contextlib.suppress(ValueError):  # the body of a request may have a single quote
+            words = shlex.split(template)
+    found = [each for each in find_secrets(list(map(expand, words)), name) if not _PLACEHOLDER.search(each.text)]
+    if only_variables:
+        found = [each for each in found if any(value in each.text for value in variables.values())]
+    return find_secrets(variables) + found
 
 
 def parse_command(template: str, here: Path, server: str | None) -> list[str]:

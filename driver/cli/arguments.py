@@ -60,6 +60,7 @@ _SHARED: Mapping[str, tuple[str, str, Callable[[str], Any] | None]] = {
 _IMPLICIT_DEFAULTS = {"jobs": "one for every four cores", "repeat": "1", "seed": "1"}
 """The default of a command that has none of its own."""
 _RUN_HELP = "a run's folder or a part of its name (default: the newest)"
+_MAY_HAVE_SECRETS = ("--system-option", "--server-flag", "--server", "--client")
 
 
 def _start_timeout(text: str) -> float:
@@ -138,7 +139,7 @@ class CommandParser(argparse.ArgumentParser):
             if problem := describe_foreign_login(args, self._option_string_actions):
                 self.error(problem)
             args = translate_options(args, self._option_string_actions)
-            if any(word.startswith("--system-option") for word in args):
+            if any(word.partition("=")[0] in _MAY_HAVE_SECRETS for word in args):
                 from raftmon.adapters.registry import hide_in_command  # most commands need no system
 
                 args = hide_in_command(args)

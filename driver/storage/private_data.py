@@ -1,4 +1,4 @@
-"""Knows which files of a run may hold a secret, or data of the user's backup."""
+"""Knows which files of a run may hold a secret, or the user's own keys and values."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ import orjson
 from raftmon.driver.storage.older_runs import cut_program_quotes
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, json_lines, json_object, json_objects
 from raftmon.setup.util.format_versions import PRIVATE_RUN_FORMAT, check_format
-from raftmon.setup.util.secret_variables import list_secrets, name_program, split_reference
+from raftmon.setup.util.secret_rule import Secret, find_secrets
+from raftmon.setup.util.secret_variables import has_secret, list_secrets, name_program
 
 BACKUP_KEY = "a key of the backup"
 """Stands for a key's name in what is printed and shared."""
@@ -21,15 +22,26 @@ ARGUMENTS_LEFT_OUT = "arguments_left_out"
 _COMMANDS = "private-commands.json"
 _COMMANDS_FORMAT = 1
 _FROM_BACKUP = "from_backup"
-_EXAMPLE_LOGIN = "root:secret"
+_MONITOR_CONFIG = "monitor-config.json"
+_HAS_SECRET = "has_secret"
+_OF_SERVERS = ("server", "server_flags")
 _FILES_WITH_ARGUMENTS = (CONFIG, "plan.json", RESULTS, "events.jsonl", "applications.jsonl")
 _FILES_OF_PROGRAMS = ("applications.jsonl", "clients.pcapng")
 
 
 def note_user_backup(folder: RunFolder) -> None:
     """Record that the nodes got data from outside the run."""
-    if config := folder.read(CONFIG):
-        folder.save(CONFIG, {**config, _FROM_BACKUP: True})
+    _note(folder, _FROM_BACKUP)
+
+
+def note_secret(folder: RunFolder) -> None:
+    """Record that a node or a program got a secret, which the configuration need not show."""
+    _note(folder, _HAS_SECRET)
+
+
+def _note(folder: RunFolder, field: str) -> None:
+    if (config := folder.read(CONFIG)) and field not in config:
+        folder.save(CONFIG, {**config, field: True})
 
 
 def has_user_backup(folder: RunFolder) -> bool:
@@ -37,21 +49,36 @@ def has_user_backup(folder: RunFolder) -> bool:
     return _FROM_BACKUP in folder.read(CONFIG) or any(options.get("backup") for options in _list_options(folder))
 
 
-def list_recorded_logins(folder: RunFolder) -> set[str]:
-    """Return each ``name:password`` that a release up to 1.0.0 has recorded with its password."""
-    logins = {str(options.get("user")) for options in _list_options(folder)}
-    return {login for login in logins if ":" in login and not split_reference(login)} - {_EXAMPLE_LOGIN}
+def is_foreign_cluster(folder: RunFolder) -> bool:
+    """Whether a monitor was attached to the user's own cluster, whose keys and values are private like a backup."""
+    return bool(folder.config.get("attached")) or json_object(folder.path / _MONITOR_CONFIG).get("mode") == "attach"
+
+
+def list_recorded_secrets(folder: RunFolder) -> set[Secret]:
+    """Return the secrets that an earlier release has recorded among the options and flags."""
+    return set(find_secrets(_list_settings(folder)))
+
+
+def _list_settings(folder: RunFolder) -> list[object]:
+    config = folder.config
+    return [*_list_options(folder), *(config.get(name) for name in _OF_SERVERS)]
 
 
 def _has_secret(folder: RunFolder) -> bool:
-    """Whether the system's options had a secret, or the run's programs got one."""
-    has_reference = any(split_reference(value) for options in _list_options(folder) for value in options.values())
-    return has_reference or ARGUMENTS_LEFT_OUT in folder.config or bool(list_recorded_logins(folder))
+    """Whether the run's nodes or programs got a secret."""
+    if _HAS_SECRET in folder.read(CONFIG) or ARGUMENTS_LEFT_OUT in folder.config:
+        return True
+    return has_secret([*_list_settings(folder), folder.config.get("programs")])
 
 
 def is_private(folder: RunFolder) -> bool:
-    """Whether the run had a secret, or a backup of the user's."""
-    return _has_secret(folder) or has_user_backup(folder)
+    """Whether the run had a secret or a backup of the user's, or recorded the user's own cluster."""
+    return _has_secret(folder) or has_user_backup(folder) or is_foreign_cluster(folder)
+
+
+def has_private_history(folder: RunFolder) -> bool:
+    """Whether the history may have keys and values of the user's backup."""
+    return has_user_backup(folder) and collect_own_texts(folder) is None
 
 
 def has_private_commands(folder: RunFolder) -> bool:

@@ -1,4 +1,4 @@
-"""Copies a run without its secrets and the data of the user's backup. Reports and exports are made from that copy.
+"""Copies a run without its secrets and the user's own keys and values. Reports and exports are made from that copy.
 
 It takes only the files, fields and log entries that are known to be harmless, so whatever is new stays private.
 """
@@ -6,6 +6,8 @@ It takes only the files, fields and log entries that are known to be harmless, s
 from __future__ import annotations
 
 import contextlib
+import re
+import shutil
 import sqlite3
 import tempfile
 from collections.abc import Collection, Iterator, Mapping
@@ -19,8 +21,9 @@ from raftmon.driver.storage.private_data import (
     collect_own_texts,
     has_private_commands,
     has_user_backup,
+    is_foreign_cluster,
     is_private,
-    list_recorded_logins,
+    list_recorded_secrets,
     remove_program_arguments,
 )
 from raftmon.driver.storage.run_folder import CONFIG, MARK, RESULTS, STORES, RunFolder, json_lines
@@ -28,7 +31,10 @@ from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.format_versions import PRIVATE_RUN_FORMAT
-from raftmon.setup.util.secret_variables import PASSWORD_VARIABLE
+from raftmon.setup.util.secret_rule import Secret
+from raftmon.setup.util.secret_variables import refer_to
+
+CLUSTER_OMISSION = "left out to keep your cluster's data private: all keys and values"
 
 _CLIENTS_CAPTURE = "clients.pcapng"
 _PLAIN_FILES = (MARK, CONFIG, "plan.json", "events.jsonl", "monitor.json", "monitor-config.json", RESULTS)
@@ -41,6 +47,7 @@ _PLAIN_RESULTS = (
 _OPERATIONS_WITHOUT_DATA = ("noop", "conf_change", "compaction", "alarm", "lease_", "cluster_", "downgrade_")
 _MEMBER_KEYS = ("/0/members/", "/0/version")
 _LEFT_OUT = "(left out)"
+_LONGEST_WORD = 12
 _COPIED = "shared_copy"
 """A field of the copy's ``config.json``: what was left out."""
 
@@ -74,6 +81,9 @@ def open_shared(folder: RunFolder, *, private_data: bool = False) -> Iterator[Sh
 def _copy_run(folder: RunFolder, copy: RunFolder) -> str:
     """Fill the copy, and say what it lacks."""
     _copy_files(folder, copy, _PLAIN_FILES)
+    if is_foreign_cluster(folder):
+        _copy_messages(folder, copy, own_keys=())
+        return CLUSTER_OMISSION
     if not has_user_backup(folder):
         _copy_files(folder, copy, _FILES_WITH_OPERATIONS)
         _copy_messages(folder, copy, own_keys=None)
@@ -102,27 +112,22 @@ def _names_other_keys(folder: RunFolder, own_keys: Collection[str]) -> bool:
 
 
 def _copy_files(folder: RunFolder, copy: RunFolder, names: Collection[str]) -> None:
-    """Copy files of JSON, with a reference in place of each password that an earlier release recorded."""
-    references = {
-        _spell_as_json(login): _spell_as_json(f"{login.partition(':')[0]}:${PASSWORD_VARIABLE}")
-        for login in list_recorded_logins(folder)
-    }
+    """Copy files of JSON, with a reference in place of each secret that an earlier release recorded."""
+    secrets = sorted(list_recorded_secrets(folder), key=lambda secret: len(secret.text), reverse=True)
     for name in names:
         path = folder.path / name
         if not path.is_file() or path.is_symlink():
             continue
-        with path.open("rb") as source, (copy.path / name).open("wb") as target:
-            target.writelines(_replace_all(line, references) for line in source)
+        shutil.copyfile(path, copy.path / name)
+        for secret in secrets:
+            _replace_secret(copy.path / name, secret)
 
 
-def _spell_as_json(text: str) -> bytes:
-    return orjson.dumps(text)[1:-1]
-
-
-def _replace_all(line: bytes, replacements: Mapping[bytes, bytes]) -> bytes:
-    for old, new in replacements.items():
-        line = line.replace(old, new)
-    return line
+def _replace_secret(path: Path, secret: Secret) -> None:
+    """Rewrite a file. A short secret is replaced only after its name or a user, because it may be any word."""
+    name, text = (re.escape(orjson.dumps(part)[1:-1]) for part in secret)
+    before = rb"%b\W+?|\w:" % name if len(secret.text) <= _LONGEST_WORD else b""
+    path.write_bytes(re.sub(b"(%b)%b" % (before, text), rb"\1" + refer_to(secret).encode(), path.read_bytes()))
 
 
 def _drop_evidence(results: Mapping[str, Any]) -> dict[str, Any]:
@@ -151,6 +156,14 @@ def _drop_errors(incident: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _copy_messages(folder: RunFolder, copy: RunFolder, own_keys: Collection[str] | None) -> None:
+    path = folder.messages
+    if path.is_file() and not path.is_symlink():
+        # A damaged database is left out.
+        with contextlib.suppress(sqlite3.DatabaseError, InputError), open_messages(path) as source:
+            copy_database(source, copy.messages, own_keys)
+
+
+def copy_database(source: sqlite3.Connection, target: Path, own_keys: Collection[str] | None = ()) -> None:
     """Copy the messages. Entries keep their contents only if they have one of ``own_keys``, or any key with None."""
 
     def is_harmless(operation: str, key: str | None) -> bool:
@@ -160,15 +173,8 @@ def _copy_messages(folder: RunFolder, copy: RunFolder, own_keys: Collection[str]
             return own_keys is None and operation == "txn"
         return own_keys is None or key in own_keys or key.startswith(_MEMBER_KEYS)
 
-    path = folder.messages
-    if not path.is_file() or path.is_symlink():
-        return
-    # A damaged database is left out. The file is written last and from scratch, so that no free page has an old row.
-    with (
-        contextlib.suppress(sqlite3.DatabaseError, InputError),
-        open_messages(path) as source,
-        contextlib.closing(sqlite3.connect("", isolation_level=None)) as scratch,
-    ):
+    # The file is written last and from scratch, so that no free page has an old row.
+    with contextlib.closing(sqlite3.connect("", isolation_level=None)) as scratch:
         source.backup(scratch)
         scratch.create_function("is_harmless", 2, is_harmless)
         scratch.execute(
@@ -176,4 +182,4 @@ def _copy_messages(folder: RunFolder, copy: RunFolder, own_keys: Collection[str]
             "WHERE NOT is_harmless(operation, key)",
             (_LEFT_OUT,),
         )
-        scratch.execute("VACUUM INTO ?", (str(copy.messages),))
+        scratch.execute("VACUUM INTO ?", (str(target),))

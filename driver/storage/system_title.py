@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -14,25 +13,38 @@ from raftmon.driver.quantities import enumerate_nodes
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.run_folder import CONFIG, json_object
 from raftmon.setup.binaries.servers import spec_of
+from raftmon.setup.util.secret_rule import replace_secrets
+from raftmon.setup.util.secret_variables import replace_references
 
-_SHOWN = re.compile(r'(?![^=]*(pass|secret|token|credential|key=|flags))[^=]*=[^\s:=$"]{0,30}', re.IGNORECASE)
-"""``NAME=VALUE``, unless the name suggests a secret, or the value is long, a reference, login, URL, command or list."""
-_FLAG_NAME = re.compile(r"--[\w.-]+|[\w.-]+(?=[= ])|-\w$")
+_HIDDEN = "…"
+_MOST_ITEMS = 4
+_LONGEST_SETTING = 80
 
 
 def list_settings(options: Mapping[str, Any], flags: Iterable[str]) -> Iterator[str]:
-    """Yield ``NAME=VALUE`` for each option, and the name of each flag. ``…`` replaces whatever may be secret."""
-    for name, value in options.items():
+    """Yield ``NAME=VALUE`` for each option, and each flag with its value. ``…`` replaces a secret."""
+    for name, value in _mask_secrets(options).items():
         setting = format_system_option(name, value)
-        if name not in ("server", "lie_seed") and setting not in ("environment=[]", "tls=off"):  # raftmon adds these
-            yield setting if _SHOWN.fullmatch(setting) else f"{name}=…"
-    for previous, word in pairwise(["", *flags]):
-        if word.startswith("--") or not re.fullmatch(r"-[\w.-]+", previous):  # or else it may be that flag's value
-            yield flag[0] if (flag := _FLAG_NAME.match(word)) else "…"
+        if isinstance(value, list | tuple) and len(value) > _MOST_ITEMS:
+            yield f"{name}=[{len(value)} items]"
+        elif name not in ("server", "lie_seed") and setting not in ("environment=[]", "tls=off"):  # raftmon adds these
+            yield _shorten(setting)
+    yield from map(_shorten, _mask_secrets(list(flags)))
+
+
+def _mask_secrets(value: Any) -> Any:
+    """Earlier releases recorded secrets, and a test's marker still has them."""
+    return replace_secrets(value, lambda _secret: _HIDDEN)
+
+
+def _shorten(setting: str) -> str:
+    """Return a setting in one line of a limited length."""
+    text = " ".join(replace_references(setting, _HIDDEN).split())
+    return text if len(text) <= _LONGEST_SETTING else f"{text[:_LONGEST_SETTING]}[{len(text) - _LONGEST_SETTING} more]"
 
 
 def format_system_title(plan: Mapping[str, Any], release: str = "") -> str:
-    """Return a text such as ``etcd 3.5.30 (n1: etcd 3.4.23; serializable=true, --quota-backend-bytes)``.
+    """Return a text such as ``etcd 3.5.30 (n1: etcd 3.4.23; serializable=true, --pre-vote=false)``.
 
     ``plan`` is the content of config.json. A server is never asked for its version, because the run may be untrusted.
     ``release`` is the version of the common server, for a caller that knows it although its path does not say it.
@@ -53,7 +65,8 @@ def format_system_title(plan: Mapping[str, Any], release: str = "") -> str:
     usual, *others = sorted(nodes_by_server, key=lambda server: -len(nodes_by_server[server]))
 
     settings = plan.get("settings", list_settings(config.get("options") or {}, config.get("server_flags") or ()))
-    details = [f"{enumerate_nodes(nodes_by_server[server])}: {server}" for server in others] + [", ".join(settings)]
+    details = [f"{enumerate_nodes(nodes_by_server[server])}: {server}" for server in others]
+    details.append(", ".join(_mask_secrets(list(settings))))
     return f"{usual} ({'; '.join(filter(None, details))})" if any(details) else usual
 
 

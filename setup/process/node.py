@@ -25,6 +25,7 @@ from raftmon.setup.process.crash_reports import find_error, has_crashed
 from raftmon.setup.process.environment import build_environment
 from raftmon.setup.process.limits import describe_size_limits
 from raftmon.setup.process.signals import is_pending
+from raftmon.setup.util.secret_variables import redact
 from raftmon.setup.util.shell_commands import describe_command
 from raftmon.setup.util.waiting import until
 
@@ -317,12 +318,12 @@ class NodeProcess:
         return f"{context}; {self.log} ends:\n{tail}"
 
     def tail(self, beside: str | None = None, lines: int = _TAIL_LINES, offset: int = 0) -> str:
-        """Return the last lines after the byte ``offset`` of the node's log, or of that of a further program."""
+        """Return the last lines after the byte ``offset`` of the node's or a further program's log, without secrets."""
         log = self.log if beside is None else self.log_of(beside)
         try:
             with log.open("rb") as file:
                 file.seek(max(offset, log.stat().st_size - lines * _LINE_BYTES))
-                return "\n".join(file.read().decode(errors="replace").splitlines()[-lines:])
+                return redact("\n".join(file.read().decode(errors="replace").splitlines()[-lines:]))
         except OSError as error:
             return f"(no log: {error.strerror})"
 

@@ -1,5 +1,6 @@
 """Keeps secrets in the environment, from which raftmon's other processes inherit them.
 
+``secret_rule`` says what is secret.
 Everywhere else, a reference such as ``$RAFTMON_PASSWORD`` stands for a secret. A reference can name no other variables
 than raftmon's own, because it may come from the run of a stranger.
 
@@ -18,7 +19,12 @@ import os
 import re
 import shlex
 from collections.abc import Callable, Iterable, Sequence
+from typing import TypeVar
 from urllib.parse import quote, quote_plus, unquote
+
+from raftmon.setup.util.secret_rule import LOGIN, Secret, find_secrets, replace_secrets
+
+Value = TypeVar("Value")
 
 PASSWORD_VARIABLE = "RAFTMON_PASSWORD"
 SECRET_PREFIX = "RAFTMON_SECRET_"
@@ -35,9 +41,15 @@ _SPELLINGS: dict[str, Callable[[str], str]] = {
 """By the suffix of a reference. Only earlier releases wrote a ``_BASE64_REFERENCE``."""
 _INNER_REFERENCE = re.compile(rf"\$<({_VARIABLE.pattern})({'|'.join(_SPELLINGS)})>", re.ASCII)
 """Stands anywhere in an argument. It differs from a shell's syntax, so the variables of a script stay the shell's."""
+_REFERENCE = re.compile(rf"{_INNER_REFERENCE.pattern}|\${_VARIABLE.pattern}", re.ASCII)
 _BASE64_REFERENCE = re.compile(rf"\$<({_VARIABLE.pattern}):base64,([\w%.~:,-]*)>", re.ASCII)
 """Stands for a text in Base64. It lists the parts around the secret: ``$<RAFTMON_PASSWORD:base64,root:,>``."""
-_LONGEST_ORDINARY_WORD = 4
+_ORDINARY_WORD = re.compile(r"[a-z]{1,10}|.{1,4}")
+_BEFORE_VALUE = r"""[:="']|(?i:%3[ad]|(?:password|secret|token):? )"""
+_LONGEST_AMBIGUOUS_BASE64 = 4
+_MATCHED_END = 24
+"""A long secret is recognized by this many characters at each end."""
+_LONGEST_ESCAPE = 20  # of a character of four bytes that is escaped twice for a URL
 
 
 def keep_secret(secret: str, variable: str) -> str:
@@ -48,6 +60,49 @@ def keep_secret(secret: str, variable: str) -> str:
         number += 1
         name = f"{variable}_{number}"
     return f"${name}"
+
+
+def name_variable(name: str) -> str:
+    """Return the variable for the secret of an option, a flag or a variable."""
+    return PASSWORD_VARIABLE if name == LOGIN else SECRET_PREFIX + re.sub(r"[^A-Z0-9]", "_", name.upper())
+
+
+def hide_value(value: Value, name: str = "") -> Value:
+    """Keep the secrets of a text, a list of flags or a table of options. Return it with references in their place."""
+
+    def keep(secret: Secret) -> str:
+        return f"$<{keep_secret(secret.text, name_variable(secret.name)).removeprefix('$')}>"
+
+    hidden: Value = replace_secrets(value, keep, name)
+    return hidden
+
+
+def keep_secrets(secrets: Sequence[Secret]) -> None:
+    """Keep the secrets of a command that runs as it is, so that it is not recorded, and ``redact`` knows them."""
+    for secret in secrets:
+        if secret.text not in list_secrets().values():
+            keep_secret(secret.text, name_variable(secret.name))
+
+
+def refer_to(secret: Secret) -> str:
+    """Return the reference to a secret, without keeping it: to the variable that has it, or else to the usual one."""
+    holders = (variable for variable, text in list_secrets().items() if text == secret.text)
+    return f"$<{next(holders, name_variable(secret.name))}>"
+
+
+def has_secret(value: object) -> bool:
+    """Whether a text, a list or a table has a secret, or a reference to one."""
+    return _REFERENCE.search(str(value)) is not None or bool(find_secrets(value))
+
+
+def list_references(text: str) -> list[str]:
+    """Return the variables of the references such as ``$<RAFTMON_PASSWORD>`` in a text."""
+    return [match[1] for match in _INNER_REFERENCE.finditer(text)]
+
+
+def replace_references(text: str, replacement: str) -> str:
+    """Return a text with ``replacement`` in place of each reference."""
+    return _REFERENCE.sub(replacement, text)
 
 
 def split_reference(value: object) -> tuple[str, str] | None:
@@ -116,19 +171,25 @@ def reveal_in_argument(argument: str) -> str:
 
 
 def hide_in_program(command: str) -> str:
-    """Return a command with references for the ``_SPELLINGS`` of secrets in its arguments. It is still private."""
+    """Keep a command's secrets, and return it with references for their ``_SPELLINGS``. It is still private."""
+    try:
+        program, *arguments = shlex.split(command)
+    except ValueError:  # it is refused before it runs
+        return command
+    hidden = _refer_to_spellings(arguments)  # first, so that a spelling of a known secret is not kept as another one
+    keep_secrets(find_secrets(hidden))
+    hidden = _refer_to_spellings(hidden)
+    return command if hidden == arguments else shlex.join([program, *hidden])
+
+
+def _refer_to_spellings(arguments: Sequence[str]) -> list[str]:
     references: dict[str, str] = {}
     for variable, secret in list_secrets().items():
         for suffix, spell in _SPELLINGS.items() if secret else ():
             references.setdefault(spell(secret), f"$<{variable}{suffix}>")
     kept = (_INNER_REFERENCE.pattern, _BASE64_REFERENCE.pattern, _VARIABLE.pattern)
     pattern = re.compile("|".join([*kept, *map(re.escape, sorted(references, key=len, reverse=True))]))
-    try:
-        program, *arguments = shlex.split(command)
-    except ValueError:  # it is refused before it runs
-        return command
-    hidden = [pattern.sub(lambda match: references.get(match[0], match[0]), argument) for argument in arguments]
-    return command if hidden == arguments else shlex.join([program, *hidden])
+    return [pattern.sub(lambda match: references.get(match[0], match[0]), argument) for argument in arguments]
 
 
 def redact(text: str) -> str:
@@ -136,29 +197,40 @@ def redact(text: str) -> str:
     longest_first = sorted(list_secrets().items(), key=lambda item: len(item[1]), reverse=True)
     for variable, secret in longest_first:
         if bare_secret := secret.strip('"'):  # the text "123" is kept with quotes, to tell it from the number
-            text = _compile_spellings(bare_secret).sub(f"${variable}", text)
+            text = _compile_spellings(bare_secret).sub(rf"\g<before>${variable}", text)
     return text
 
 
 @functools.lru_cache(maxsize=64)
 def _compile_spellings(secret: str) -> re.Pattern[str]:
-    """Return a pattern for a secret. Encoders differ in what they escape, so each character has its own choice."""
-    escaped = "".join(map(_match_character, secret))
-    if len(secret) <= _LONGEST_ORDINARY_WORD:  # inside other words, a reference would give it away
-        return re.compile(rf"(?<![^\W_])(?:{escaped})(?![^\W_])")
-
+    """Return a pattern for a secret. Its group ``before`` is not a part of the secret."""
+    spellings = [secret]
     # Base64 takes three bytes at a time, so a secret has three spellings. Their ends depend on the bytes around it.
-    patterns = [escaped]
     for offset, skipped in enumerate((0, 2, 3)):
         data = bytes(offset) + os.fsencode(secret)
         digits = base64.b64encode(data).decode()[skipped : len(data) * 4 // 3]
-        for spelling in (digits, digits.replace("+", "-").replace("/", "_")):
-            patterns.append("".join(map(_match_character, spelling)))
-    return re.compile("|".join(patterns))
+        if len(digits) > _LONGEST_AMBIGUOUS_BASE64:
+            spellings += [digits, digits.replace("+", "-").replace("/", "_")]
+    plain, *encoded = map(_match_spelling, dict.fromkeys(spellings))
+
+    if not _ORDINARY_WORD.fullmatch(secret):
+        return re.compile("(?P<before>)(?:" + "|".join([plain, *encoded]) + ")")
+    # In a sentence such as "key is not provided", a reference would garble the error, and give the secret away.
+    return re.compile("|".join([rf"""(?P<before>{_BEFORE_VALUE}){plain}(?![^\W_]|["']:)""", *encoded]))
+
+
+def _match_spelling(text: str) -> str:
+    """Return a pattern whose size does not grow with a long text. It also matches a long text that is cut off."""
+    if len(text) <= 2 * _MATCHED_END:
+        return "".join(map(_match_character, text))
+    head, tail = _match_spelling(text[:_MATCHED_END]), _match_spelling(text[-_MATCHED_END:])
+    return rf"{head}(?:(?s:.{{{len(text) - 2 * _MATCHED_END},{len(text) * _LONGEST_ESCAPE}}}?){tail}|\S*)"
 
 
 def _match_character(character: str) -> str:
     """Return a pattern for a character as URLs, JSON, Python, HTML and shells write it."""
+    if character.isascii() and character.isalnum():  # no encoder escapes it
+        return character
     data = os.fsencode(character)
     percent = "".join(f"%{byte:02x}" for byte in data)
     code = ord(character)

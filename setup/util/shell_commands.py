@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from raftmon.setup.util.secret_variables import list_secrets, name_program, refer_to_secret
+from raftmon.setup.util.secret_rule import find_secrets, replace_secrets
+from raftmon.setup.util.secret_variables import list_secrets, name_program, refer_to, refer_to_secret
 
 
 def format_command(*words: object) -> str:
     """Return one line that a shell splits into exactly these words, and in which it expands nothing.
 
     In a sentence, put the result between backticks, or at the end after a colon. ``raftmon.driver.wrapping`` then
-    breaks it so that it still runs. A secret in an option is replaced by its reference, which raftmon resolves.
-    While this process has a secret, the program of ``--client`` lacks its arguments.
+    breaks it so that it still runs. A secret in an option or a flag is replaced by its reference, which raftmon
+    resolves. While this process has a secret, the program of ``--client`` lacks its arguments.
     """
-    texts = [str(word) for word in words]
+    texts = replace_in_server_options([str(word) for word in words], lambda values: replace_secrets(values, refer_to))
     for index, before, option in find_option_values(texts, "system-option"):
-        texts[index] = before + refer_to_secret(option)
-    if list_secrets():
-        for index, before, command in find_option_values(texts, "client"):
+        texts[index] = before + replace_secrets(refer_to_secret(option), refer_to)
+    for index, before, command in find_option_values(texts, "client"):
+        if list_secrets() or find_secrets(command):
             texts[index] = f"{before}{name_program(command)} ARGUMENTS"
     return " ".join(map(_quote, texts))
 
@@ -39,6 +40,19 @@ def find_option_values(words: Sequence[str], name: str) -> Iterator[tuple[int, s
             yield index, "", word
         elif equals and flag in flags:
             yield index, flag + equals, value
+
+
+def replace_in_server_options(words: Sequence[str], replace: Callable[[list[str]], list[str]]) -> list[str]:
+    """Return a command in which ``replace`` has changed the values of ``--server``, and those of ``--server-flag``.
+
+    It gets all flags at once, because one may be the value of the previous one.
+    """
+    replaced = list(words)
+    for name in ("server", "server-flag"):
+        found = list(find_option_values(words, name))
+        for (index, before, _), value in zip(found, replace([value for _, _, value in found]), strict=True):
+            replaced[index] = before + value
+    return replaced
 
 
 def shorten_path(path: Path) -> str:

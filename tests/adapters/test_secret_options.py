@@ -4,8 +4,10 @@ import base64
 import html
 import json
 import os
+import random
 import re
 import shlex
+import string
 from types import SimpleNamespace
 from unittest import mock
 from urllib.parse import quote, quote_plus
@@ -24,8 +26,15 @@ from raftmon.driver.run.replay import options_of
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.secret_variables import list_secrets, name_program, redact, reveal_in_argument
-from raftmon.setup.util.shell_commands import format_command
+from raftmon.setup.util.secret_rule import find_secrets
+from raftmon.setup.util.secret_variables import (
+    _compile_spellings,
+    list_secrets,
+    name_program,
+    redact,
+    reveal_in_argument,
+)
+from raftmon.setup.util.shell_commands import describe_command, format_command
 
 ADAPTER = SimpleNamespace(secret_options=("user:password", "api-key"))
 HIDDEN = "root:$RAFTMON_PASSWORD"
@@ -192,10 +201,117 @@ def test_an_error_loses_a_secret_in_base64(monkeypatch, encode, user):
     assert len(after.rstrip("=")) <= 1
 
 
-def test_a_short_secret_is_replaced_only_as_a_word(monkeypatch):
-    monkeypatch.setenv("RAFTMON_PASSWORD", "etcd")
+@pytest.mark.parametrize("word", ["key", "etcd", "provided", "A1"])
+def test_an_ordinary_word_is_replaced_only_as_a_value(monkeypatch, word):
+    monkeypatch.setenv("RAFTMON_PASSWORD", word)
     monkeypatch.setenv("RAFTMON_SECRET_EMPTY", "")
-    assert redact("etcdserver: refused root:etcd@n1") == "etcdserver: refused root:$RAFTMON_PASSWORD@n1"
+    sentence = 'etcdserver: key is not provided by etcd A1: {"key": 1}'
+    assert redact(sentence) == sentence
+    quoted = "root:{0}@n1?p={0}&l=root%3A{0} '{0}' wrong password {0}"
+    assert redact(quoted.format(word)) == quoted.format("$RAFTMON_PASSWORD")
+
+
+@pytest.mark.parametrize("spell", [str, quote_plus, json.dumps])
+def test_a_long_secret_is_matched_by_a_pattern_of_the_same_size_as_a_short_one(monkeypatch, spell):
+    secret = "".join(random.Random(1).choices(string.ascii_letters + "+/=&", k=20_000))
+    monkeypatch.setenv("RAFTMON_SECRET_TOKEN", secret)
+    assert redact(f"bad {spell(secret)} from n1").replace('"', "") == "bad $RAFTMON_SECRET_TOKEN from n1"
+    assert redact(f"bad {secret[:100]}... from n1") == "bad $RAFTMON_SECRET_TOKEN from n1"
+    assert len(_compile_spellings(secret).pattern) < 3000
+
+
+SECRET_SETTINGS = [
+    {"options": {"token": "Zq81madeUP"}},
+    {"options": {"auth": "Zq81madeUP"}},
+    {"options": {"apiKey": "/Zq81madeUP+a/b="}},
+    {"options": {"login": "ann:Zq81madeUP"}},
+    {"options": {"url": "http://ann:Zq81madeUP@n1:80/a,http://n2:80"}},
+    {"options": {"dsn": "host=n1 password='Zq81madeUP x' db=1"}},
+    {"options": {"headers": {"Authorization": "Bearer Zq81madeUP"}}},
+    {"options": {"tokens": ["Zq81madeUP", "Zq81madeUP2"]}},
+    {"options": {"environment": ["X_ROOT_PASSWORD=a Zq81madeUP"]}},
+    {"options": {"node_flags": "--password=a,Zq81madeUP,--pre-vote=false"}},
+    {"server_flags": ("--pre-vote=false", "--password=Zq81madeUP")},
+    {"server_flags": ("--secret", "-Zq81madeUP", "--pre-vote", "false")},
+    {"server_flags": ("requirepass Zq81madeUP", "-Dssl.keyStore.password=Zq81madeUP")},
+    {"server": "./kv --token Zq81madeUP --id 1"},
+]
+
+
+@pytest.mark.parametrize("settings", SECRET_SETTINGS)
+def test_an_undeclared_secret_reaches_only_the_adapter_and_a_replay_needs_it(settings):
+    config = RunConfig(system="memory", faults="none", **settings)
+    printed = format_command(*options_of(config))
+    adapter = system("memory")
+    plan = make_plan(config, adapter)
+    assert "Zq81" not in str([plan.to_json(), printed, hide_in_command(options_of(config))])
+    assert ("pre-vote" in str(settings)) == ("pre-vote" in str(plan.to_json()))
+
+    recorded = RunConfig.from_json(json.loads(plan.to_bytes())["config"]).adapter_options()
+    assert reveal_secrets(adapter, recorded) == config.adapter_options()
+    variable, *_ = list_secrets()
+    del os.environ[variable]
+    with pytest.raises(InputError, match=f"set the environment variable {variable}"):
+        reveal_secrets(adapter, recorded)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        {"token": 5, "password": True, "auth": "off", "secret": "", "key": "/etc/ssl/a b.pem", "keys": "abc"},
+        {"token_file": "abc", "key": "certs/server.key", "secret": "./abc", "passes": "abc", "bypass": "abc"},
+        ["--pre-vote=false", "--auth-token-ttl=300", "--token-expiry", "30s", "--client-cert-auth", "--name=abc"],
+        ["--auth-token=simple", "--auth-token=jwt,priv-key=/tmp/a/jwt.key,ttl=1h", "--password=(set aside)"],
+        ["--no-auth", "abc", "--user", "1000:1000", "--user=root:secret", "--peers=http://token-server:80/a@b"],
+        ["sh", "-c", 'app --token "$API_TOKEN" --password=${PASSWORD} --key=$d/a.key token=$(cat a)'],
+    ],
+)
+def test_numbers_booleans_paths_and_other_settings_are_not_secret(value):
+    assert find_secrets(value) == []
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "app --token Zq81madeUP",
+        "env API_TOKEN=Zq81madeUP app",
+        "app --user=ann:Zq81madeUP",
+        "app 'http://n1/?a=1&token=Zq81madeUP&b=2'",
+        """app '{"password": "Zq81madeUP"}'""",
+        "sh -c 'app --password=Zq81madeUP | cat'",
+    ],
+)
+def test_a_secret_in_a_program_is_kept_like_that_of_an_option(command):
+    assert "Zq81" not in format_command("run", "--client", command)
+    plan = make_plan(RunConfig(system="memory", faults="none", programs=(command,)))
+    assert list(list_secrets().values()) == ["Zq81madeUP"]
+    assert "Zq81" not in str([plan.to_json(), plan.config.programs])
+    assert list(map(reveal_in_argument, shlex.split(*plan.config.programs))) == shlex.split(command)
+
+    variable, *_ = list_secrets()
+    del os.environ[variable]
+    with pytest.raises(InputError, match=f"set the environment variable {variable}"):
+        make_plan(plan.config)
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_secret"),
+    [
+        ('node = "true $API_TOKEN"', True),
+        ('node = "true --token $T"', True),
+        ('node = "TOKEN=Zq81madeUP true {data}"', True),
+        ('node = "true"\njoin = "before: true --password=${T}"', True),
+        ('node = "true"\nlocal_get = "GET http://{host}:80/{key}?auth=$T"', True),
+        ('node = "true"\nheaders.Authorization = "Zq81madeUP"', True),
+        ('node = "true --level $T --key {data}/k --token={name}"', False),
+    ],
+)
+def test_the_secrets_of_a_toml_file_are_kept(tmp_path, lines, is_secret):
+    os.environ.update(API_TOKEN="Zq81madeUP", T="Zq81madeUP")
+    requests = 'put = "PUT http://{host}:80/?key={key} {value}"\nget = "GET http://{host}:80/?key={key}"\n'
+    (tmp_path / "kv.toml").write_text(requests + lines)
+    assert system(str(tmp_path / "kv.toml")).has_secrets == is_secret
+    assert ("Zq81" in redact("refused Zq81madeUP") + describe_command(["kv", "Zq81madeUP"])) != is_secret
 
 
 def test_a_printed_command_lacks_the_arguments_of_a_program_only_with_a_secret(monkeypatch):

@@ -10,6 +10,8 @@ from fnmatch import fnmatchcase
 
 import pytest
 
+from raftmon.setup.util.secret_variables import list_secrets
+
 FIXED = {"LANG": "C.UTF-8", "TZ": "UTC", "TERM": "xterm"}
 KEPT = (
     # Who runs the tests, and where the programs are.
@@ -64,4 +66,8 @@ def pytest_runtest_protocol(item):
                     patch.setenv(name.removeprefix(_SAVED), value)
             exempt = os.environ.get("no_proxy") or os.environ.get("NO_PROXY", "")
             patch.setenv("no_proxy", f"127.0.0.1,localhost,{exempt}".rstrip(","))
-        return (yield)
+        try:
+            return (yield)
+        finally:
+            for name in list_secrets():  # raftmon keeps them for the rest of its process
+                del os.environ[name]

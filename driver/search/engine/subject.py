@@ -10,6 +10,7 @@ from typing import Any
 from raftmon.adapters.registry import hide_options
 from raftmon.setup.plugins.registry import is_file
 from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
+from raftmon.setup.util.secret_variables import hide_value
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +28,7 @@ class Subject:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "options", hide_options(self.system, self.options))  # the class is frozen
+        object.__setattr__(self, "server", hide_value(self.server))
 
     @property
     def name(self) -> str:

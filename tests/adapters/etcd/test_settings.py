@@ -15,6 +15,7 @@ from raftmon.driver.run.replay import replayed
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology
+from raftmon.setup.util.secret_variables import reveal_in_argument
 
 
 def make_command(options, folder):
@@ -84,7 +85,7 @@ def test_a_folder_outside_the_run_is_refused_where_it_is_not_set_aside(name, opt
 def test_the_clusters_token_is_used_and_recorded_only_if_it_is_given_on_purpose(options, is_used, tmp_path):
     recorded = make_plan(RunConfig(options=options)).config.options
     for seen in (make_command(options, tmp_path), recorded, make_command(recorded, tmp_path)):
-        assert ("=mine" in str(seen)) is is_used
+        assert ("=mine" in reveal_in_argument(str(seen))) is is_used
 
 
 def test_a_file_that_would_replace_all_flags_is_refused():

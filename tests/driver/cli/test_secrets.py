@@ -27,6 +27,7 @@ API_KEY = f"{test_private_data.KEY}&<c>"
 _SPELLINGS = (PASSWORD, quote(PASSWORD, safe=""), quote(PASSWORD), base64.b64encode(f"u:{API_KEY}".encode()).decode())
 
 _SECRETS = f"--system-option 'user=root:{PASSWORD}' --system-option 'api_key={API_KEY}'"
+_SECRETS += f" --system-option token={test_private_data.VALUE}"  # it is not declared
 _LEAKY = f"--system leaky.py {_SECRETS}"
 _SHORT = "--nodes 1 --duration 2 --rate 30"
 _PROGRAM = shlex.quote(f"--client=sh app.sh {shlex.join(_SPELLINGS)}")
@@ -35,6 +36,7 @@ RECORDING = {
     "run": f"run {_LEAKY} {_SHORT} --fault none",
     "sweep": f"sweep --systems leaky.py --nodes 1 -- {_SECRETS} {_PROGRAM}",
     "test": f"test sanity {_LEAKY} -k write-and-read",
+    "long-flag": f"run {_LEAKY} {_SHORT} --fault none --server-flag=--initial-cluster-token={test_private_data.VALUE}2",
     "long-program": f"run {_LEAKY} --nodes 1 --fault none {_PROGRAM}",
     "long-adapter": f"test adapter leaky.py {_SECRETS}",
     "long-sweep": f"sweep --systems leaky.py -- {_SECRETS} {_SHORT}",
@@ -127,6 +129,7 @@ def test_no_secret_is_printed_or_shared(tmp_path, monkeypatch, case):
     if case == "long-replay":
         monkeypatch.setenv("RAFTMON_PASSWORD", PASSWORD)
         monkeypatch.setenv("RAFTMON_SECRET_API_KEY", API_KEY)
+        monkeypatch.setenv("RAFTMON_SECRET_TOKEN", test_private_data.VALUE)
         screen += "".join(type_command(tmp_path, line) for line in REPEATING)
     assert find_leaks(tmp_path, screen) == []
     assert "\n<h1>" not in screen, "an error takes one line"

@@ -23,6 +23,8 @@ NODES = dict.fromkeys(["n1", "n2", "n3"])
         ({"options": {"serializable": True, "election_ms": 500}}, "etcd 3.5.30 (serializable=true, election_ms=500)"),
         ({"servers": {"n2": "etcd@3.4.23"}, "options": {"tls": "all"}}, "etcd 3.5.30 (n2: etcd 3.4.23; tls=all)"),
         ({"options": {"environment": [], "lie_seed": "7", "tls": "off"}}, "etcd 3.5.30"),
+        ({"options": {"server_flags": "--pre-vote=false"}}, "etcd 3.5.30 (server_flags=--pre-vote=false)"),
+        ({"options": {"config": ["--a=1"] * 9}}, "etcd 3.5.30 (config=[9 items])"),
         ({"system": "etcd-no-pre-vote"}, "etcd-no-pre-vote 3.5.30"),
         ({"server": "/home/a@b/etcd"}, "etcd at /home/a@b/etcd"),
         ({"system": "/home/kv.toml", "server": "./kv --password hush"}, "kv"),
@@ -38,29 +40,27 @@ def test_the_title_has_the_servers_and_the_given_options(config, title):
         ("user", "root:$RAFTMON_PASSWORD"),
         ("user", "root:hush"),  # as 1.0.0 recorded it
         ("pin", "$RAFTMON_SECRET_PIN"),
-        ("Password", 1234),
+        ("auth", "hush"),
         ("api_key", "hush"),
-        ("url", "http://root:hush@host"),
-        ("environment", "ETCD_X=hush"),
-        ("config", ["--x", "hush"]),
-        ("server_flags", "-phush"),
     ],
 )
-def test_an_option_that_may_be_secret_has_no_value(name, value):
-    assert format_system_title({"config": ETCD | {"options": {name: value}}}) == f"etcd 3.5.30 ({name}=…)"
+def test_a_secret_option_has_no_value(name, value):
+    shown = "root:…" if name == "user" else "…"
+    assert format_system_title({"config": ETCD | {"options": {name: value}}}) == f"etcd 3.5.30 ({name}={shown})"
 
 
 @pytest.mark.parametrize(
-    ("flags", "names"),
+    ("flags", "shown"),
     [
-        (["--a=hush", "--b hush", "--c"], "--a, --b, --c"),
-        (["--a", "hush=1", "--b", "-hush", "--c", "--d"], "--a, --b, --c, --d"),
-        (["-encrypt=hush", "requirepass hush", "-phush", "-v"], "-encrypt, requirepass, …"),
-        (["-v"], "-v"),
+        (["--pre-vote=false", "--b 1", "--c"], "--pre-vote=false, --b 1, --c"),
+        (["--token", "hush", "--password=$<RAFTMON_SECRET_PASSWORD>", "--d"], "--token, …, --password=…, --d"),
+        (["-encrypt=hush", "requirepass hush", "--key=/etc/a"], "-encrypt=…, requirepass …, --key=/etc/a"),
+        (["--url=http://root:hush@host"], "--url=http://root:…@host"),
+        (["--a=" + "x" * 100], "--a=" + "x" * 76 + "[24 more]"),
     ],
 )
-def test_flags_have_only_their_names(flags, names):
-    assert format_system_title({"config": ETCD | {"server_flags": flags}}) == f"etcd 3.5.30 ({names})"
+def test_flags_have_their_values_unless_they_are_secret(flags, shown):
+    assert format_system_title({"config": ETCD | {"server_flags": flags}}) == f"etcd 3.5.30 ({shown})"
 
 
 def test_a_damaged_configuration_has_no_title(tmp_path):
@@ -82,7 +82,7 @@ def test_the_lists_tell_runs_apart_and_keep_markup_as_text(tmp_path):
     lines = on_terminal("runs", "--store", tmp_path).lines
     assert max(map(len, lines)) <= 80
     for election_ms in (500, 1000):
-        title = f"etcd 3.5.30 (election_ms={election_ms}, heartbeat_ms=50, mode=<i>[red]x, --quota-backend-bytes)"
+        title = f"etcd 3.5.30 (election_ms={election_ms}, heartbeat_ms=50, mode=<i>[red]x, --quota-backend-bytes=9)"
         assert title in " ".join(" ".join(lines).split())
 
     page = render_run_list(select_runs(tmp_path), "", None)
@@ -112,4 +112,4 @@ def test_a_tests_title_lacks_the_settings_that_steer_its_cluster(tmp_path):
     given = {"steered": True, "serializable": True, "server_flags": ["--max-wals=7"]}
     folder = prepare_cluster(options | given, "title").folder
     assert "election_ms" in folder.config["options"]
-    assert read_system(folder.path).endswith(" (serializable=true, --max-wals)")
+    assert read_system(folder.path).endswith(" (serializable=true, --max-wals=7)")
