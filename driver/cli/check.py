@@ -45,6 +45,7 @@ from raftmon.driver.histories.readers.field_overrides import BESIDE
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
 from raftmon.driver.storage.older_runs import upgrade_results
 from raftmon.driver.storage.output_kinds import PAGE, refuse_source
+from raftmon.driver.storage.private_data import has_private_history
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.driver.storage.system_title import read_system
 from raftmon.driver.wrapping import print_diagram
@@ -109,6 +110,7 @@ def parser(options: CommandParser) -> None:
     )
     options.add("--tls-keys FILE", "for a capture: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
     options.add("--html FILE", "draw the history and the verdict as one offline page", PAGE)
+    options.add("--private-data", "with --html: include the keys and values of a capture, or of your backup")
     options.add("-v --verbose", "for a run: print each checker's full result and its time instead of the summary")
     options.share("json")
     options.add_trust("of a run: ")
@@ -251,7 +253,7 @@ def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: 
             tls_keys=arguments.tls_keys,
         )
     _report_ignored(_find_ignored_on_capture(arguments), combine(results))
-    return _report(history, results, time.perf_counter() - start, arguments, name)
+    return _report(history, results, time.perf_counter() - start, arguments, name, is_private=True)
 
 
 def _check_file(path: Path, arguments: argparse.Namespace, name: str | None = None) -> int:
@@ -262,11 +264,20 @@ def _check_file(path: Path, arguments: argparse.Namespace, name: str | None = No
     history = _read_history(path, arguments)
     start = time.perf_counter()
     results = _check_history(history, arguments)
-    return _report(history, results, time.perf_counter() - start, arguments, name)
+    is_private = arguments.html is not None and has_private_history(RunFolder(path if path.is_dir() else path.parent))
+    return _report(history, results, time.perf_counter() - start, arguments, name, is_private=is_private)
 
 
 @paged()
-def _report(history: History, results: list[Result], seconds: float, arguments: argparse.Namespace, name: str) -> int:
+def _report(
+    history: History,
+    results: list[Result],
+    seconds: float,
+    arguments: argparse.Namespace,
+    name: str,
+    *,
+    is_private: bool = False,
+) -> int:
     """Print the results, write the page of ``--html``, and return the exit status."""
     if arguments.html is not None:
         refuse_source(arguments.html, history.meta.source)
@@ -274,7 +285,7 @@ def _report(history: History, results: list[Result], seconds: float, arguments: 
             write_page,  # with what it draws, only where it is asked for
         )
 
-        write_page(history, results, arguments.html)
+        write_page(history, results, arguments.html, is_private=is_private and not arguments.private_data)
 
     if not arguments.json:
         names_checkers = bool(arguments.verbose or arguments.checker or arguments.level or arguments.per_key)

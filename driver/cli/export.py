@@ -49,7 +49,7 @@ def parser(options: CommandParser) -> None:
     options.add("--quote-formulas", "with --csv: put ' before text that a spreadsheet would treat as a formula")
     options.add("--zip FILE.zip", "the run without node data, for raftmon check", Path)
     options.add("--lua FILE.lua", "a Wireshark plugin that reads the comments of --pcapng", Path)
-    options.add("--private-data", "include what may hold a password or the data of your backup")
+    options.add("--private-data", "include what may hold a secret, and the data of your backup or cluster")
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -114,8 +114,9 @@ def _export_pcapng(arguments: argparse.Namespace) -> None:
     with message_source(arguments) as source:
         if source.capture is None:
             raise InputError("there are no packets beside this record: name the capture or a run that recorded packets")
-        blank = not arguments.private_data and is_private(RunFolder(source.capture.parent))
+        is_public_run = source.folder is not None and not is_private(RunFolder(source.folder))
+        blank = not (arguments.private_data or is_public_run)
         packets, comments = write_commented_capture(source.connection, source.capture, arguments.pcapng, blank=blank)
     print(f"{packets:,} packets, {comments:,} with Raft messages, written to {arguments.pcapng}")
     if blank:
-        print(f"zeros replace the packets' contents, which may hold a password or your backup; {_ADVICE}")
+        print(f"zeros replace the packets' contents, which may hold a secret, or your keys and values; {_ADVICE}")

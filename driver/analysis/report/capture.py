@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import itertools
+import tempfile
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -16,7 +18,10 @@ from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.report.inspection import add_findings, add_messages
 from raftmon.driver.analysis.report.templates import render
 from raftmon.driver.analysis.report.timeline import message_story
+from raftmon.driver.storage.shared_copy import CLUSTER_OMISSION, copy_database
 from raftmon.monitor.packets.view import RST
+from raftmon.monitor.raft.database.location import MESSAGES_FILE
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _BINS = 300
@@ -51,9 +56,32 @@ def summarize_traffic(clusters: list[PeerTraffic]) -> TrafficSummary:
 
 
 def render_capture_report(
+    source: MessageSource,
+    diagnosis: Diagnosis,
+    traffic: TrafficSummary,
+    title: str,
+    arguments: str,
+    *,
+    private_data: bool = False,
+) -> str:
+    """Return the page as text. It has keys and values only with ``private_data``.
+
+    ``arguments`` name the capture and its options in the commands that the page shows.
+    """
+    if private_data:
+        return _render_page(source, diagnosis, traffic, title, arguments)
+
+    traffic = traffic._replace(notes=[*traffic.notes, f"{CLUSTER_OMISSION.capitalize()}. --private-data includes them"])
+    with tempfile.TemporaryDirectory(prefix="raftmon-shared-") as folder:
+        copy_database(source.connection, Path(folder, MESSAGES_FILE))
+        with open_messages(Path(folder, MESSAGES_FILE)) as connection:
+            shared = MessageSource(connection, source.folder, source.capture, source.names)
+            return _render_page(shared, diagnosis, traffic, title, arguments)
+
+
+def _render_page(
     source: MessageSource, diagnosis: Diagnosis, traffic: TrafficSummary, title: str, arguments: str
 ) -> str:
-    """Return the page as text. ``arguments`` name the capture and its options in the commands that the page shows."""
     database = source.database
     notes: list[str] = []
     story: dict[str, Any] = {"faults": [], "said": [], "events": [], "members": diagnosis.members, "notes": notes}
