@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from raftmon.adapters.registry import system_kind, system_names
 from raftmon.driver.analysis.account.record import RaftAccount, RoleChange
 from raftmon.driver.histories.history import History
-from raftmon.driver.histories.outages import find_answered, is_cut_off, longest_silence_ms
+from raftmon.driver.histories.outages import find_served, is_cut_off, longest_silence_ms
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import unknown
@@ -84,9 +84,9 @@ MEASURES = tuple(field.name for field in _MEASURED)
 
 
 def successes(history: History) -> dict[str, NDArray[np.int64]]:
-    """Return the sorted times at which operations were answered, by the node that served them."""
+    """Return the sorted times of the answers that end an outage, by the node that served them."""
     columns = history.columns
-    answered = find_answered(columns)
+    answered = find_served(columns)
 
     # For each operation, ``columns.place`` has an index into ``columns.places``, a list of (node, client host).
     times_by_node: dict[str, NDArray[np.int64]] = {}
