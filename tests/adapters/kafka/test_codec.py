@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+from dataclasses import replace
 from functools import cache
 
 import pytest
@@ -14,7 +15,9 @@ from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.invariants import InvariantChecker
 from raftmon.monitor.raft.message import Entry, RaftMessage
 from raftmon.monitor.raft.tracker import Tracker
+from tests.adapters.kafka.test_replicas import batch
 from tests.monitor.raft.wire import DATA, decode
+from tests.monitor.raft.wire import message as make_message
 
 NAMES = {f"10.77.{i}.2": f"n{i}" for i in (1, 2, 3)}
 UNREAD = ("unparsed_bytes", "skipped_bytes", "foreign_bytes", "hole_bytes")
@@ -148,6 +151,14 @@ def test_metadata_that_a_later_leader_replaced_never_counted() -> None:
     assert metadata.take([entry(1, b""), entry(2, CHANGE), entry(3, CHANGE)], 1) is None
     assert metadata.take([entry(2, b"", term=2)], 3) is None
     assert metadata.take([entry(3, CHANGE, term=2)], 3) is not None
+
+
+@pytest.mark.parametrize(("attributes", "left_out"), [(0, []), (1, ["log_matching"])], ids=["plain", "gzip"])
+def test_the_checks_say_that_they_do_not_compare_a_compressed_batch(attributes: int, left_out: list[str]) -> None:
+    entries = entries_of(batch(0, 7, "1", attributes), metadata=False)
+    checker = InvariantChecker()
+    checker.feed(replace(make_message("MsgApp", "n1", "n2", 1), entries=tuple(entries)))
+    assert list(checker.left_out) == left_out
 
 
 def test_what_is_no_record_batch_is_refused() -> None:
