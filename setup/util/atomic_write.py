@@ -29,7 +29,7 @@ def written_whole(target: Path) -> Iterator[Path]:
     except BrokenPipeError:  # the reader has seen enough
         raise
     except Exception as error:
-        if is_full(error):
+        if is_full(error.__cause__ or error):  # a writer's own message would name the draft
             number = getattr(error, "errno", errno.ENOSPC)  # SQLite's error has none
             raise OSError(number, os.strerror(number), str(target)) from error
         if isinstance(error, OSError):

@@ -27,7 +27,7 @@ from raftmon.monitor.raft.database.reading import (
 from raftmon.monitor.raft.directory import MEMBER_ID, find_member_ids
 from raftmon.monitor.raft.message import merge_effect, text_of
 from raftmon.monitor.raft.treatment import Fate, ForgedMessage, Treatment, parse_treatment
-from raftmon.setup.errors import InputError, RaftmonError, is_full
+from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.speedups.loader import twin
 
 if TYPE_CHECKING:  # the compiled version has C types of some of these names
@@ -152,8 +152,6 @@ class MessageStore:
             self._connection.script(settings)
             self._final_indexes = GROWING_INDEXES + INDEXES if live else INDEXES
         except (sqlite3.Error, OSError) as error:
-            if is_full(error) and not live:  # the path is a draft, and only the caller knows its name
-                raise
             raise InputError(f"cannot write {path}: {error}; choose another place with -o") from error
 
         self.path = path
