@@ -132,5 +132,6 @@ def test_no_secret_is_printed_or_shared(tmp_path, monkeypatch, case):
         monkeypatch.setenv("RAFTMON_SECRET_TOKEN", test_private_data.VALUE)
         screen += "".join(type_command(tmp_path, line) for line in REPEATING)
     assert find_leaks(tmp_path, screen) == []
+    assert not any(find_markers(log.read_bytes()) for log in tmp_path.glob("store/*/*/nodes/*/stdout.log"))
     assert "\n<h1>" not in screen, "an error takes one line"
     assert case != "run" or r"\n<h1>" not in (tmp_path / "store/latest/results.json").read_text()
