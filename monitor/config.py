@@ -53,6 +53,7 @@ class MonitorConfig:
 
     - ``rules``: the initial rules, as lines or JSON objects. ``scripts``: the paths of rules files
     - ``setup_rules``: the names of those ``rules`` that are raftmon's own
+    - ``first_leader``: the node that raftmon will make the leader, for which initial rules about roles wait
     - ``rule_options``: the options of the rules files, each as ``NAME=VALUE``
     - ``strict``: end the run at the first exception in user code
     - ``peers``: what the other nodes see of a rule's kill that does not choose
@@ -96,6 +97,7 @@ class MonitorConfig:
     tls: bool = False
     setup_rules: tuple[str, ...] = ()
     peers: Peers = DEFAULT_PEERS
+    first_leader: str | None = None
 
     def __post_init__(self) -> None:
         names = [host.name for host in self.hosts]

@@ -185,6 +185,10 @@ class StoredCounters(TypedDict, total=False):
     node_acts: list[NodeActRow]
     rules_waiting: dict[str, str]
     rules_refused: dict[str, str]
+    rules_given: dict[str, str]
+    rules_optional: list[str]
+    rules_unmet: dict[str, str]
+    hooks_failed: dict[str, str]
     reloads_failed: list[str]
     rules_forgotten: int
     rules_spent: list[str]

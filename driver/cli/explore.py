@@ -17,6 +17,7 @@ from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.cli.findings import parse_fault_kinds, print_exploration
 from raftmon.driver.cli.run_options import add_run_options, config_of
+from raftmon.driver.run.faults.schedule import join_faults
 from raftmon.driver.search.faults.config import CONFIRM, TRIAL_S, FaultSearchConfig
 from raftmon.driver.search.faults.runner import search_faults
 from raftmon.setup.errors import InputError
@@ -31,7 +32,7 @@ def parser(options: CommandParser) -> None:
     options.add("--fresh", "forget the corpus of earlier explorations")
     options.share("dask", "json", minutes=10.0)
     add_run_options(options)
-    options.set_defaults(fault="none", duration=f"{TRIAL_S:g}", clients=5)
+    options.set_defaults(fault=["none"], duration=f"{TRIAL_S:g}", clients=5)
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -48,7 +49,7 @@ def main(arguments: argparse.Namespace) -> int:
 
 def _read_config(arguments: argparse.Namespace) -> FaultSearchConfig:
     """Return the search that the options describe. Raises InputError for options that only a single run takes."""
-    if arguments.fault != "none" or arguments.rules:
+    if join_faults(arguments.fault) != "none" or arguments.rules:
         raise InputError("raftmon explore generates its own schedules from --faults: no --fault or --rules")
     if arguments.client or arguments.instances or arguments.client_timeout or arguments.client_user:
         raise InputError("raftmon explore has its own clients: give --client to raftmon run or raftmon sweep")

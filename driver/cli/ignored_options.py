@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
 from raftmon.adapters.raft_traits import traits_of
-from raftmon.driver.quantities import duration_s, enumerated
+from raftmon.driver.quantities import duration_s, enumerated, parts_of
 from raftmon.driver.run.plan import RunPlan
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.driver.workloads.registry import WORKLOADS, workload_kind
@@ -50,8 +50,7 @@ def describe_ignored_options(arguments: argparse.Namespace, plan: RunPlan) -> li
     for option, count in counts.items():
         value = getattr(arguments, option.removeprefix("--").replace("-", "_"), None)
         if count > 1 and not isinstance(value, list | bool):
-            advice = ": separate several faults by commas" if option == "--fault" else ""
-            warnings.setdefault(option, f"{option} was given {count} times, and only the last one counts{advice}")
+            warnings.setdefault(option, f"{option} was given {count} times, and only the last one counts")
     return [*warnings.values(), *_describe_conflicts(plan)]
 
 
@@ -65,7 +64,6 @@ def describe_ignored_in_matrix(matrix: Matrix, shared: argparse.Namespace, plans
         "--system": len(matrix.systems) > 1,
         "--server": any("@" in system for system in matrix.systems),
         "--workload": len(matrix.workloads) > 1,
-        "--fault": len(matrix.faults) > 1,
         "--topology": len(matrix.topologies) > 1,
         "--nodes": len(matrix.nodes) > 1,
         "--seed": matrix.repeat > 1,
@@ -110,7 +108,7 @@ def _find_inapplicable(arguments: argparse.Namespace, plan: RunPlan) -> Iterator
     if arguments.client:
         yield [*_OF_CLIENTS, "--shell"], "with --client"
         if config.workload in WORKLOADS:
-            yield ["--workload"], "on what --client sends: it only chooses the checkers of that traffic"
+            yield ["--workload"], "with --client"
         if config.client_hosts > len(config.instance_commands):
             yield ["--client-hosts"], "on the number of programs: --instances N runs --client on N hosts"
     if arguments.shell:
@@ -124,7 +122,7 @@ def _find_inapplicable(arguments: argparse.Namespace, plan: RunPlan) -> Iterator
         yield ["--arrival"], "without --rate"
     if not config.scripts and not config.codecs:
         yield ["--strict", "--rule-option"], "without --rules"
-    if config.faults != "random" and not any("mtbf" in fault.options for fault in plan.faults):
+    if "random" not in parts_of(config.faults) and not any("mtbf" in fault.options for fault in plan.faults):
         yield ["--mtbf"], "without random or intermittent faults"
     if any(option.partition("=")[0].strip() == "keys" for option in config.workload_options):
         yield ["--keys"], "with --workload-option keys"

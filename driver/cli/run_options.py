@@ -23,7 +23,7 @@ from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.cli.ignored_options import describe_ignored_in_matrix
 from raftmon.driver.quantities import duration_s, latency_ms, loss_percent
 from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
-from raftmon.driver.run.faults.schedule import with_whole_paths
+from raftmon.driver.run.faults.schedule import join_faults
 from raftmon.driver.run.plan import RunPlan, make_plan, provide
 from raftmon.driver.run.topologies.registry import honour_latency
 from raftmon.driver.trials.matrix import Cell, Matrix
@@ -97,8 +97,9 @@ def add_run_options(options: CommandParser) -> None:
     options.group("faults and rules")
     options.add(
         "--fault LIST",
-        "NAME, NAME@10s..20s or NAME@when(term > 5)..3s, or none; `raftmon list faults` has the names",
-        default=DEFAULT_FAULTS,
+        "NAME, NAME@10s..20s or NAME@when(term > 5)..3s, or none; repeatable; `raftmon list faults` has the names "
+        f"(default: {DEFAULT_FAULTS.replace('%', '%%')})",
+        many=True,
     )
     options.add(
         "--mtbf T", "mean time between random faults; length of an intermittent fault's cuts and pauses", default="5"
@@ -141,9 +142,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         options["lie"] = arguments.lie.split(",")
         options["lie_seed"] = arguments.seed
 
-    fault = arguments.fault
-    if arguments.system == "memory" and fault == DEFAULT_FAULTS:
-        fault = "none"
+    faults = join_faults(arguments.fault) if arguments.fault or arguments.system == "memory" else DEFAULT_FAULTS
 
     # --server names one server for all nodes, or one per node. It may also imply the system.
     common_server, servers = servers_of(arguments.server)
@@ -163,7 +162,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         client_hosts=arguments.client_hosts,
         keys=arguments.keys,
         rate=arguments.rate,
-        faults=with_whole_paths(fault),
+        faults=faults,
         duration_s=duration_s(arguments.duration, "--duration"),
         transparent=arguments.transparent,
         seed=arguments.seed,

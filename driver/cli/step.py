@@ -18,6 +18,7 @@ from raftmon.adapters.options import system_option
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.live_run import carry_out
+from raftmon.driver.run.faults.schedule import join_faults
 from raftmon.driver.search.debugger.commands import commands_help
 from raftmon.driver.search.debugger.console import Console, PageConsole, Script, Terminal
 from raftmon.driver.search.debugger.runner import SYSTEMS, DebugConfig, plan_session, run_session
@@ -49,9 +50,10 @@ def parser(options: CommandParser) -> None:
     )
     options.add(
         "--fault SPEC",
-        "faults as in raftmon run, by the cluster's own clock: 'kill-leader@2s..5s', 'cut@when(MsgVote)..3s'",
+        "faults as in raftmon run, by the cluster's own clock: 'kill-leader@2s..5s', 'cut@when(MsgVote)..3s'; "
+        "repeatable",
         dest="faults",
-        default="none",
+        many=True,
     )
     options.add("--nodes N", "the size of the cluster", int, default=3)
     options.add(
@@ -73,7 +75,7 @@ def main(arguments: argparse.Namespace) -> int:
         file=arguments.file,
         nodes=arguments.nodes,
         breaks=tuple(arguments.breaks),
-        faults=arguments.faults,
+        faults=join_faults(arguments.faults),
     )
     plan = plan_session(config)
     console = _choose_console(serve=arguments.serve)

@@ -44,7 +44,7 @@ class OwnProgram:
         self._path = path_with_tools(config.server)
         self._commands = [parse_command(command, "--client", self._path) for command in config.instance_commands]
         self._user = find_user(config.client_user, "--client-user")
-        self._facts = RunFacts()
+        self._facts = RunFacts(requires_acts=True)
 
         declared = hooks(system(config.system, config.adapter_options()))
         if not declared.nodes_needed:

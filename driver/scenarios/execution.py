@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.registry import with_servers
+from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
 from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.plan import ClusterPlan
@@ -42,6 +43,15 @@ def call_play(play: Play, stage: Stage) -> PlayResult:
     if anomaly:
         return PlayResult(outcome=AttemptOutcome.SHOWN, sentence=str(anomaly), mistake=False)
     return PlayResult(outcome=AttemptOutcome.NOT_SHOWN, sentence=None, mistake=False)
+
+
+def _describe_untested(stage: Stage) -> str:
+    """Return the faults and rules that failed, never began or met nothing on a cluster that has stopped."""
+    counters = stage.inner.folder.counters()
+    warnings = stage.cluster.activity.warnings
+    warnings.check_rules(counters, stage.inner.topology, is_final=True)
+    failures = [shortfall.sentence for shortfall in find_rule_shortfalls(counters)]
+    return "; ".join([*failures, *(str(notice) for notice in warnings.take() if notice.is_unmet)])
 
 
 class ScenarioExecution:
@@ -82,7 +92,13 @@ class ScenarioExecution:
         with Cluster.create(self._plan_cluster(), folder) as cluster:
             stage = Stage(self.scenario, cluster, request.seed, self._loaded.folder, on_control=request.is_control)
             with contextlib.closing(stage):
-                return call_play(self._loaded.play, stage)
+                ending = call_play(self._loaded.play, stage)
+
+        # raftmon's own scenarios wait for each condition that they need, and keep further rules as guards.
+        is_users = self._loaded.folder is not None
+        if ending["outcome"] == AttemptOutcome.NOT_SHOWN and is_users and (untested := _describe_untested(stage)):
+            return PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=untested, mistake=False)
+        return ending
 
     def _plan_cluster(self) -> ClusterPlan:
         """Return the cluster that the scenario declares, with the server version and seed of this attempt."""

@@ -13,6 +13,7 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members, Native
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.analysis.applications.verdict import check_applications
+from raftmon.driver.analysis.results.experiment import describe_failure, describe_unmet_fault
 from raftmon.driver.analysis.results.recovery import ABOUT_NODES
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import outages
@@ -38,6 +39,7 @@ from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.judging import complete_facts
 from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.recorded_client import RecordedClient
+from raftmon.driver.testing.run_warnings import Notice
 from raftmon.driver.workloads.registry import workload as make_workload
 from raftmon.monitor.raft.database.query import find_highest_term
 from raftmon.monitor.raft.database.reading import open_messages
@@ -179,6 +181,9 @@ class Stage:
         with self.clients.working(workload, **{"at_least": 0, **options}):
             records = FaultWorkers.run_schedule(self.inner, faults, seconds, seed or self._seed)
         self.cluster.activity.faults += records  # they may excuse a node in ``broken``
+        for fault in (record.to_json() for record in records):
+            if sentence := describe_failure(fault) if fault["error"] else describe_unmet_fault(fault):
+                self.cluster.activity.warnings.add(Notice(sentence, is_unmet=True))
         return [record.effect.sentence for record in records if record.effect is not None]
 
     def read_back(self, workload: str | None = None) -> None:

@@ -97,6 +97,8 @@ class StoredFault(TypedDict, total=False):
     at_sender: bool
     never_due: bool
     lacked_leader: bool
+    is_named: bool
+    met_nothing: bool
     has_own_receipt: bool
 
 

@@ -31,6 +31,7 @@ from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.group_choice import choose_group
 from raftmon.driver.run.cluster.health import nodes_answering
 from raftmon.driver.run.faults.base import (
+    ActedReceipt,
     Effect,
     Fault,
     Receipt,
@@ -45,7 +46,6 @@ from raftmon.driver.run.faults.disks import PowerCut
 from raftmon.driver.run.faults.grudges import between
 from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
 from raftmon.driver.run.faults.injector import FaultInjector
-from raftmon.driver.run.faults.nodes import NodeFault
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
 from raftmon.driver.run.faults.schedule import PlannedFault, fault_and_options
 from raftmon.driver.run.faults.worker import FaultRecord
@@ -56,7 +56,7 @@ from raftmon.driver.testing.client_host import find_client_host, keep_on_host, o
 from raftmon.driver.testing.grpc_tunnel import tunnel_grpc
 from raftmon.driver.testing.hosts import Names, flatten, resolve_host, resolve_hosts
 from raftmon.driver.testing.members_fixture import TestMembers
-from raftmon.driver.testing.outcomes import note
+from raftmon.driver.testing.outcomes import LeaderHidden, note
 from raftmon.driver.testing.plain_writes import PlainWrites
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS, RecordedClient
 from raftmon.driver.testing.recorded_messages import Message, select_by_filter
@@ -275,8 +275,17 @@ class TestCluster:
         return client
 
     def leader(self, timeout_s: float = 30.0, *, group: str | int | None = None) -> str:
-        """Return the leader of a Raft group, by default of the busiest. If there is none, wait for it."""
+        """Return the leader of a Raft group, by default of the busiest. If there is none, wait for it.
+
+        If neither the adapter nor the messages can name a leader, the test is not applicable.
+        """
+        self._require_visible_leader()
         return eventually(lambda: self.find_leader(group=group), "a leader", timeout_s)
+
+    def _require_visible_leader(self) -> None:
+        # If messages are read and none is a leader's, the servers may have failed to elect one.
+        if self.inner.hides_leader() and not self.inner.has_read_message():
+            raise LeaderHidden("neither the adapter nor a codec reports a leader")
 
     def find_leader(self, *, group: str | int | None = None) -> str | None:
         """Return the leader without waiting. None if there is none, or if the system does not tell."""
@@ -289,6 +298,7 @@ class TestCluster:
 
     def term(self, *, timeout_s: float = 30.0) -> int:
         """Return the leader's term, or 0 if the system has no terms. If there is no leader, wait for it."""
+        self._require_visible_leader()
         return eventually(self.inner.find_leader, "a leader", timeout_s).term
 
     def messages(self, where: str | None = None, *, kind: str | Sequence[str] = ()) -> list[Message]:
@@ -391,7 +401,7 @@ class TestCluster:
     def _resolve_victims(self, call: str, names: Sequence[Names], by_role: dict[str, list[str]]) -> list[str]:
         """Return the hosts of a fault. Note those that a role has selected, because they are about to lose it."""
         if not names:
-            self._warn(f"{call} had no effect, because it was given no node")
+            self._report_unmet(f"{call} had no effect, because it was given no node")
         resolved = [(name, resolve_hosts(self, call, name, clients=True)) for name in flatten(names)]
         for name, hosts in resolved:
             if isinstance(name, str) and name not in hosts:
@@ -417,11 +427,14 @@ class TestCluster:
         return host in self.inner.alive() or any(program.alive for program in self.inner.applications.on_host(host))
 
     def _select_running(self, call: str, hosts: Sequence[str]) -> list[str]:
-        """Return those of a fault's hosts on which a node or a program runs. Warn if there are none."""
+        """Return those of a fault's hosts on which a node or a program runs. Report it if there are none."""
         running = [host for host in hosts if self._is_running(host)]
         if hosts and not running:
-            self._warn(f"{call} had no effect, because nothing was running on {', '.join(hosts)}")
+            self._report_unmet(f"{call} had no effect, because nothing was running on {', '.join(hosts)}")
         return running
+
+    def _report_unmet(self, sentence: str) -> None:
+        self.activity.warnings.add(Notice(sentence, find_caller(), is_unmet=True))
 
     def _warn(self, sentence: str) -> None:
         self.activity.warnings.add(Notice(sentence, find_caller()))
@@ -526,7 +539,7 @@ class TestCluster:
         for host in hosts:
             self._injector.begin("pause", host)
         if hosts and not any(self._is_running(host) or self.inner.stopped(host) for host in hosts):
-            self._warn(f"cluster.pause had no effect, because nothing was running on {', '.join(hosts)}")
+            self._report_unmet(f"cluster.pause had no effect, because nothing was running on {', '.join(hosts)}")
         return ActiveFault(Effect(f"paused {', '.join(hosts)}", tuple(hosts)), lambda: self.resume(newly_paused))
 
     def resume(self, *nodes: Names) -> None:
@@ -601,6 +614,8 @@ class TestCluster:
         kind = fault_kind(name, self.nodes)
         if reason := kind.unavailable(name, fault, self.inner):
             raise RaftmonError(f"the fault {name} cannot be done here: {reason}")
+        if kind.asks_for_leader(texts):
+            self._require_visible_leader()
 
         record = FaultRecord(PlannedFault(name, 0.0, 0.0, texts), time.monotonic_ns(), hard=kind.hard)
         self._faults_in_force.append((fault, record))
@@ -627,8 +642,8 @@ class TestCluster:
             receipt = receipt_of(fault, self.inner)
 
         effect = record.effect
-        # Other inconclusive receipts may only mean that the machine was busy, or that a fault gives no evidence.
-        if receipt and effect and (effect.links or isinstance(fault, NodeFault) or receipt.verdict == "mismatch"):
+        # Other inconclusive receipts only mean that a fault gives no evidence.
+        if receipt and effect and (effect.links or receipt.met_nothing or receipt.verdict == "mismatch"):
             self.activity.warnings.check_fault(record.planned.name, effect, receipt, place, self.inner.topology)
 
         if effect and isinstance(fault, PowerCut):  # some adapters' clients notice a reset only by a failed request
@@ -670,7 +685,7 @@ class TestCluster:
         """Close the test's own clients, and check the effect of the cuts that are still in force."""
         with contextlib.suppress(RaftmonError):  # the monitor has died
             for name in list(self._cuts):
-                self._check_cut(name, of_rules(self.inner, name))
+                self._check_cut(name, ActedReceipt(*of_rules(self.inner, name)))
         for client in (*self._clients.values(), *self._former_clients, *self._recorded):
             client.close()
         if self._events is not None:

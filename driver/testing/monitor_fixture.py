@@ -34,10 +34,16 @@ class TestMonitor(MonitorClient):
         match: str | None = None,
         on: Subject | None = None,
         options: Mapping[str, object] | None = None,
+        optional: bool = False,
     ) -> str:
-        name = super().add(rule, match=match, on=on, options=options)
+        name = super().add(rule, match=match, on=on, options=options, optional=optional)
         watched = {"script": True, "match": match} if match else None if is_python(rule) else rule
         self._cluster.activity.warnings.watch_rule(name, watched)
+        return name
+
+    def when(self, trigger: str, rule: Rule | None = None) -> str:
+        name = super().when(trigger, rule)
+        self._cluster.activity.warnings.watch_rule(name, None)
         return name
 
     def remove(self, name: str) -> None:
@@ -58,7 +64,7 @@ class TestMonitor(MonitorClient):
         """Give no warning if a rule never acts, because the test has read what it saw. It must have been called."""
         for other, counts in self.stats()["rules"].items():
             if other in (name, f"{name}.message") and counts["packets"]:
-                self._cluster.activity.warnings.auxiliary_rules.add(other)
+                self._cluster.activity.warnings.observing_rules.add(other)
 
     def add_all(self, rules: Iterable[Rule], owner: RuleOwner = RuleOwner.USER) -> list[str]:
         """Add several rules at once, between two packets. Return their names."""
@@ -76,9 +82,10 @@ class TestMonitor(MonitorClient):
         match: str | None = None,
         on: Subject | None = None,
         options: Mapping[str, object] | None = None,
+        optional: bool = False,
     ) -> Iterator[str]:
         """Add a rule as ``add`` does, for the length of a ``with`` block, which gets its name."""
-        name = self.add(line, match=match, on=on, options=options)
+        name = self.add(line, match=match, on=on, options=options, optional=optional)
         try:
             yield name
         finally:

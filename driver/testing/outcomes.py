@@ -9,7 +9,7 @@ from typing import NamedTuple, NoReturn
 import pytest
 
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.waiting import find_mark
+from raftmon.setup.util.waiting import NotInTime, find_mark
 
 
 class Ending(enum.StrEnum):
@@ -65,8 +65,12 @@ class RuleBroken(AssertionError):
     """The system broke the rule that the test checks. The message is shown without a traceback."""
 
 
+class LeaderHidden(NotInTime):
+    """Neither the adapter nor the messages can name a leader. A test that needs one is not applicable."""
+
+
 class RaftmonWarning(UserWarning):
-    """A rule or fault of a test had no effect, or a check did not count. ``pytest -W error`` fails such a test."""
+    """A rule or cut of a test changed nothing, or a check did not count. ``pytest -W error`` fails such a test."""
 
 
 class NeverEntered(InputError):

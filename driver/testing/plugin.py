@@ -23,11 +23,21 @@ import pytest
 
 from raftmon.driver.testing import options
 from raftmon.driver.testing.deadlines import PYTEST_TIMEOUT_S, find_timeout_s
-from raftmon.driver.testing.outcomes import NEEDS_FUSE, BadVerdict, HasKnownBug, NeverEntered, NoFuse, RuleBroken
+from raftmon.driver.testing.outcomes import (
+    NEEDS_FUSE,
+    BadVerdict,
+    HasKnownBug,
+    LeaderHidden,
+    NeverEntered,
+    NoFuse,
+    RuleBroken,
+    not_applicable,
+)
 from raftmon.driver.testing.relay import RELAY, RelayKind
 from raftmon.driver.testing.reports import annotate
 from raftmon.driver.testing.sandboxed import NO_SERVER, SandboxRunner, publish, run_here
 from raftmon.driver.testing.selection import NET_MARKER, is_raftmon_test, share_sandbox, shares_cluster
+from raftmon.driver.testing.session_rules import SESSION_RULES, SessionRules
 from raftmon.driver.testing.unentered import UNENTERED
 from raftmon.setup.errors import EXIT_INTERNAL, NEEDS_LINUX, InputError
 from raftmon.setup.process import sandbox
@@ -61,7 +71,9 @@ def pytest_load_initial_conftests(
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the markers."""
+    """Register the markers, and the plugin that follows the rules of the command line."""
+    config.stash[SESSION_RULES] = SessionRules()
+    config.pluginmanager.register(config.stash[SESSION_RULES])
     config.addinivalue_line("markers", "cluster(**options): the cluster of this one test: nodes, client_hosts, …")
     config.addinivalue_line("markers", "raftmon_title(text): the test's name in the output of raftmon test")
     config.addinivalue_line("markers", NET_MARKER)
@@ -114,6 +126,8 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
         if item.config.getoption("raftmon_fail_known_bugs"):
             raise RuleBroken(f"known bug {bug}") from None
         raise
+    except LeaderHidden as error:
+        not_applicable(str(error))
     except NeverEntered:
         raise
     except BaseException as error:

@@ -28,6 +28,7 @@ from raftmon.driver.testing.outcomes import (
     take_sightings,
 )
 from raftmon.driver.testing.selection import uses_fixture
+from raftmon.driver.testing.session_rules import take_rule_outcomes
 from raftmon.setup.errors import InputError, NotFormed, RaftmonError
 from raftmon.setup.util.shell_commands import shorten_path
 
@@ -124,6 +125,7 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
         "message": message,
         "notes": notes,
         "sightings": [list(sighting) for sighting in take_sightings()],
+        "rule_outcomes": take_rule_outcomes(),
         "run": run,
         "seed": item.stash.get(SEED, ""),
         "own_command": item.stash.get(COMMAND, ""),
@@ -144,7 +146,7 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
         return
 
     # These messages are complete, and a traceback would only lead through raftmon.
-    if isinstance(error, NotSetUp):
+    if ending is Ending.NOT_SET_UP:
         report.longrepr = f"not set up: {message}"
     elif isinstance(error, BadVerdict | RuleBroken | Undecided | NeverEntered) or (
         report.when == "setup" and isinstance(error, RaftmonError)

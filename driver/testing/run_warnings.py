@@ -1,4 +1,7 @@
-"""Turns the warnings of a test's run into pytest's warnings, each at the line of the test that caused it."""
+"""Turns the warnings of a test's run into pytest's warnings, each at the line of the test that caused it.
+
+A fault or rule that never began or met nothing is more than a warning: its test is not set up.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +16,12 @@ from raftmon.driver.analysis.results.rule_outcomes import Counters, describe_idl
 from raftmon.driver.run.faults.base import Effect, Receipt
 from raftmon.driver.testing.callers import Place, find_caller, is_own_file
 from raftmon.driver.testing.outcomes import RaftmonWarning
+from raftmon.driver.testing.session_rules import record_rule_outcomes
 from raftmon.monitor.queue.kernel_path import hosts_named
 from raftmon.monitor.rules.conditions import Links, leaves
 from raftmon.monitor.rules.engine import RESIZED_ADVICE
 from raftmon.monitor.rules.language import rule_from_item, write_rule
+from raftmon.monitor.rules.sources import is_python
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology
 
@@ -27,6 +32,7 @@ class Notice(NamedTuple):
     sentence: str
     place: Place | None = None
     advice: str = ""
+    is_unmet: bool = False  # whether a fault or rule never began or met nothing
 
     def __str__(self) -> str:
         return f"{self.sentence}{self.advice}"
@@ -45,11 +51,13 @@ def _advise_client_host(host: str) -> str:
 class RunWarnings:
     """Collects the warnings of one cluster, and hands out each of them once.
 
-    ``auxiliary_rules`` are the names of raftmon's own rules, which need not match anything. ``sentences`` are
-    all warnings so far.
+    ``observing_rules`` are the names of the rules that were called, and need not act. ``session_rules`` are the lines
+    and the paths of files from the command line, which need not match in this cluster. ``sentences`` are all warnings
+    so far.
     """
 
-    auxiliary_rules: set[str] = field(default_factory=set)
+    observing_rules: set[str] = field(default_factory=set)
+    session_rules: set[str] = field(default_factory=set)
     sentences: list[str] = field(default_factory=list)
     _rules: dict[str, _WatchedRule] = field(default_factory=dict)
     _new: list[Notice] = field(default_factory=list)
@@ -73,7 +81,9 @@ class RunWarnings:
             clients = [host.name for host in hosts.clients if effect.links and host.name in effect.nodes]
             advice = _advise_client_host(clients[0]) if clients else ""
             outcome = "is not confirmed" if receipt.verdict == "mismatch" else "showed no effect"
-            self.add(Notice(f"the fault {name} {outcome}: {receipt.sentence}", place, advice))
+            # On nodes, a mismatch may be the test's own doing, as when it kills a node that a fault has paused.
+            is_unmet = receipt.met_nothing or (receipt.verdict == "mismatch" and bool(effect.links))
+            self.add(Notice(f"the fault {name} {outcome}: {receipt.sentence}", place, advice, is_unmet=is_unmet))
 
     def check_rules(self, counters: Counters, hosts: Topology, *, is_final: bool) -> None:
         """Add a warning for each rule that never acted, or that has damaged a TCP stream.
@@ -85,20 +95,33 @@ class RunWarnings:
         active_hosts = {host for link in active_links for host in link.split("->")}
         self._earlier_packets = link_packets
 
+        unmet = counters.get("rules_unmet", {})
+        of_session = self._report_session_rules(counters)
         for name, sentence in describe_idle_rules(counters).items():
-            is_over = is_final or counters["rules"].get(name, {}).get("removed")
-            if name in self.auxiliary_rules or name in self._reported_rules:
+            is_waiting = name in counters.get("rules_waiting", ())
+            is_over = is_final or (not is_waiting and counters["rules"].get(name, {"removed": True}).get("removed"))
+            if name in self.observing_rules or name in self._reported_rules or name in of_session:
                 self._known_sentences.add(sentence)  # its words change with the monitor's load
             elif is_over:
                 self._reported_rules.add(name)
                 given, place = self._rules.get(name, (None, None))
-                self.add(Notice(sentence, place, _explain_rule(given, hosts, active_hosts)))
+                self.add(Notice(sentence, place, _explain_rule(given, hosts, active_hosts), is_unmet=name in unmet))
 
         for name, counts in select_user_rules(counters).items():
             sentence = f"rule {name} {RESIZED_ADVICE}"
             if counts.get("resized") and sentence not in self._known_sentences:
                 _, place = self._rules.get(name, (None, None))
                 self.add(Notice(sentence, place))
+
+    def _report_session_rules(self, counters: Counters) -> set[str]:
+        """Tell the session whether the rules of its command line have met anything here, and return their names."""
+        given = {name: text for name, text in counters.get("rules_given", {}).items() if text in self.session_rules}
+        outcomes: dict[str, str] = {}
+        for name, text in given.items():
+            label = name if is_python(text) else text  # a file may have several rules, and a line two names
+            outcomes[label] = outcomes.get(label) or counters["rules_unmet"].get(name, "")
+        record_rule_outcomes(outcomes)
+        return set(given)
 
     def add_missing(self, sentences: Iterable[str]) -> None:
         """Add those of a run's warnings that are not known yet."""
@@ -117,11 +140,11 @@ def _explain_rule(given: Any, hosts: Topology, active_hosts: set[str]) -> str:
     with contextlib.suppress(InputError):
         if isinstance(given, str | Mapping):
             item = given if isinstance(given, str) else dict(given)
-            is_python = isinstance(item, dict) and item.get("script")
-            if isinstance(item, dict) and is_python:
+            is_script = isinstance(item, dict) and item.get("script")
+            if isinstance(item, dict) and is_script:
                 item = f"{item['match']} accept"
             rule = rule_from_item(item, [host.name for host in hosts.hosts()])
-            text = "" if is_python else f" ({write_rule(rule)})"
+            text = "" if is_script else f" ({write_rule(rule)})"
             if named := hosts_named(rule.match, {host.name: host.address for host in hosts.clients}):
                 return text if named & active_hosts else text + _advise_client_host(min(named))
 
@@ -132,12 +155,18 @@ def _explain_rule(given: Any, hosts: Topology, active_hosts: set[str]) -> str:
     return ""
 
 
-def issue_warnings(notices: Iterable[Notice], test: Place) -> Iterator[str]:
-    """Issue the warnings, by default at the ``test``. Yield those that a filter such as ``-W error`` makes errors."""
+def issue_warnings(notices: Iterable[Notice], test: Place, *, requires_acts: bool) -> Iterator[str]:
+    """Issue the warnings, by default at the ``test``, and yield those that are errors.
+
+    A filter such as ``-W error`` makes a warning an error, and so does ``requires_acts`` if something met nothing.
+    """
     for notice in notices:
         place = notice.place or test
         if is_own_file(place.file):
             continue  # a shipped test checks the effect of its own faults
+        if notice.is_unmet and requires_acts:
+            yield f"{place}: {notice}"
+            continue
         try:
             warnings.warn_explicit(str(notice), RaftmonWarning, place.file, place.line)
         except RaftmonWarning:

@@ -91,9 +91,13 @@ class _ReplayBuffer:
 
 
 class Replays:
-    """The current rules that replay messages. ``deliver`` is called in order for each message to deliver again."""
+    """The current rules that replay messages. ``deliver`` is called in order for each message to deliver again.
+
+    ``replayed`` names the current and former rules that have delivered a message again.
+    """
 
     def __init__(self, watch: TriggerWatch, deliver: Callable[[KeptMessage], None]) -> None:
+        self.replayed: set[str] = set()
         self._watch = watch
         self._deliver = deliver
         self._names: tuple[str, ...] = ()
@@ -117,7 +121,8 @@ class Replays:
         key = (rule.name, action)
         if key not in self._buffers:
             messages: deque[KeptMessage] = deque(maxlen=action.last)
-            trigger = self._watch.arm(trigger_of(action, self._names), now_ns, partial(self._replay, messages))
+            replay = partial(self._replay, rule.name, messages)
+            trigger = self._watch.arm(trigger_of(action, self._names), now_ns, replay)
             self._buffers[key] = _ReplayBuffer(rule, trigger, messages)
         return self._buffers[key]
 
@@ -129,8 +134,9 @@ class Replays:
             if message.head.kind in LEADER_KINDS and message.head.term:
                 self._watch.assume_leader(message.link.source, message.head.term, message.head.group)
 
-    def _replay(self, messages: deque[KeptMessage], _armed: ArmedTrigger) -> None:
+    def _replay(self, rule: str, messages: deque[KeptMessage], _armed: ArmedTrigger) -> None:
         while messages:
+            self.replayed.add(rule)
             self._deliver(messages.popleft())
 
 

@@ -258,6 +258,7 @@ class ArmedTrigger:
     reaction_ns: int | None = None
     expired: bool = False
     fired: int = 0
+    was_passed: bool = False  # whether it has occurred during raftmon's set-up, which does not count
     holds: dict[str, bool] = field(default_factory=dict)  # by Raft group: whether it held for its node's last message
 
     def to_json(self) -> dict[str, Any]:
@@ -282,7 +283,7 @@ class ArmedTrigger:
 
     def happens(self, now: Occasion) -> bool:
         """Whether the trigger occurs with the current message."""
-        happens = self.trigger.happens(now, not self.seen)
+        happens = self.trigger.happens(now, not (self.seen or self.was_passed))
         node = self.trigger.node
         if not node or not self.trigger.repeat:
             return happens
@@ -296,10 +297,14 @@ class ArmedTrigger:
 
 
 class TriggerWatch:
-    """All triggers of a monitor, with the state of the cluster that they need. Feed it only while ``waiting``."""
+    """All triggers of a monitor, with the state of the cluster that they need. Feed it only while ``waiting``.
+
+    No trigger fires while it ``is_suspended``.
+    """
 
     def __init__(self) -> None:
         self.armed: dict[str, ArmedTrigger] = {}
+        self.is_suspended = False
         self._waiting: list[ArmedTrigger] = []
         self._numbers = itertools.count(1)  # no name is used again, because its former owner may still disarm it
         self._newest: dict[str, NewestLeader] = defaultdict(NewestLeader)  # by Raft group
@@ -371,7 +376,9 @@ class TriggerWatch:
 
         self.expire(now_ns)
         for armed in list(self._waiting):
-            if armed.happens(occasion):
+            if self.is_suspended:
+                armed.was_passed |= armed.happens(occasion)
+            elif armed.happens(occasion):
                 armed.seen += 1
                 if armed.seen % armed.trigger.nth == 0:
                     armed.fired_ns = now_ns

@@ -47,7 +47,8 @@ class Guard:
 
     ``on_error(rule, text)`` gets the first failure of each rule, and ``on_warning(text)`` each new warning. If
     ``strict``, a failure raises UserCodeError instead. ``hung`` names the rules that were disabled because they did not
-    return. Hooks have no time limit until ``hook_limit_s`` is set.
+    return. ``failed_hooks`` has the first failure of a hook by its rule. Hooks have no time limit until
+    ``hook_limit_s`` is set.
     """
 
     def __init__(
@@ -64,6 +65,7 @@ class Guard:
         self.watchdog = watchdog or Watchdog()
         self.hook_limit_s: float | None = None
         self.hung: list[str] = []
+        self.failed_hooks: dict[str, str] = {}
         self.warnings: list[str] = []
 
     def call(self, rule: RuleFailures, function: Callable[[Any], _T], argument: object) -> _T | None:
@@ -94,16 +96,17 @@ class Guard:
             self._report(rule.name, origin + trimmed_traceback(error), error)
 
     def call_hook(self, rule: str, hook: str, function: Callable[[], object]) -> None:
-        """Call a hook without which its rule can still act. A failure is a warning, unless the run is strict."""
+        """Call a hook without which its rule can still act. A failure is recorded, and ends a strict run."""
         try:
             self.limit_hook(hook, function)
         except KeyboardInterrupt:
             raise
         except BaseException as error:
+            self.failed_hooks.setdefault(rule, f"{hook}(): {describe_error(error)}")
             text = f"{hook}() of {rule} failed\n{trimmed_traceback(error)}"
             if self._strict:
                 raise UserCodeError(text) from error
-            self.warn(f"{hook}() of rule {rule} failed: {describe_error(error)}", text)
+            self._on_warning(text)
 
     def limit_hook(self, hook: str, function: Callable[[], object]) -> None:
         """Call a hook. Raises what it raises, or TimeoutError."""
@@ -116,11 +119,11 @@ class Guard:
             timeout = TimeoutError(f"{hook}() did not return within {self.hook_limit_s:g} s")
             raise timeout.with_traceback(hung.__traceback__) from None
 
-    def warn(self, sentence: str, details: str = "") -> None:
-        """Keep a sentence for the run's warnings, and show it once, or else its ``details``."""
+    def warn(self, sentence: str) -> None:
+        """Keep a sentence for the run's warnings, and show it once."""
         if sentence not in self.warnings and len(self.warnings) < _MAX_WARNINGS:
             self.warnings.append(sentence)
-            self._on_warning(details or sentence)
+            self._on_warning(sentence)
 
     def _report(self, name: str, text: str, error: BaseException | None = None) -> None:
         if self._strict:

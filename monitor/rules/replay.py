@@ -53,7 +53,9 @@ def replay(
         if sources:
             # A sample need not have all the hosts that ``match`` names.
             hosts = names if match else dry_run.names
-            scripts = Scripts(sources, names=hosts, links=dry_run.links, seed=dry_run.seed, options=options)
+            scripts = Scripts(
+                sources, names=hosts, links=dry_run.links, seed=dry_run.seed, options=options, strict=strict
+            )
         dry_run.applies_link_rules = True
         dry_run.load(lines, names, scripts)
 

@@ -9,6 +9,7 @@ import pytest
 
 from raftmon.adapters.described.description import KEYS
 from raftmon.driver.histories.readers.formats import read_history
+from tests.driver.testing.projects import run_project
 from tests.support.command_line import raftmon
 from tests.support.open_ended_runs import run_operations
 
@@ -201,3 +202,24 @@ def test_a_shared_folder_is_named_and_nothing_is_judged(folder):
     run = raftmon(*SHORT_RUN, "--json", cwd=folder)
     assert run.returncode == 2, run.stdout + run.stderr
     assert f"share the folder {folder}" in run.stdout
+
+
+@pytest.mark.servers
+def test_faults_hit_any_node_if_no_message_can_be_read(folder):
+    server = folder / "server.py"
+    edit(server, BUG, FIX)
+    edit(server, "path, json.dumps(request),", "path, json.dumps(request).encode().hex(),")
+    edit(server, "json.loads(self.rfile.read(int(", "decode(self.path, self.rfile.read(int(")
+    decode = "def decode(path, body):\n    return json.loads(bytes.fromhex(body.decode()) if '-' in path else body)\n"
+    edit(server, "class Handler(", f"{decode}class Handler(")
+
+    run = raftmon("run", "--system", "my-raft.toml", "--rate", 20, "--duration", 4, "--json", cwd=folder)
+    assert run.returncode == 0, run.stdout + run.stderr
+    receipts = {fault["name"]: fault["receipt"]["verdict"] for fault in json.loads(run.stdout)["faults"]}
+    assert list(receipts) == ["full-partition-one", "kill-one"]
+    assert receipts["kill-one"] == "confirmed"
+
+    tests = "def test_plain(cluster): cluster.kill('leader')"
+    session = run_project(folder, tests, "--system", "my-raft.toml", "-rs")
+    assert "neither the adapter nor a codec reports a leader" in session.stdout
+    assert "1 skipped" in session.stdout

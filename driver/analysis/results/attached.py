@@ -33,7 +33,7 @@ def judge_recording(folder: RunFolder) -> Results:
         reason = _explain_missing_messages(counters, config.get("decode"))
         results.append(Result(Valid.UNKNOWN, Invariants.name, f"unknown: {reason}"))
     results += _check_fidelity(counters)
-    results += check_experiment(no_operations, (), counters)
+    results += check_experiment(no_operations, (), counters, requires_acts=True)
 
     return Results(
         valid=combine(results),
@@ -56,7 +56,7 @@ def judge_recording(folder: RunFolder) -> Results:
             if disturbance.spoils is Spoils.TIMES
         ],
         interventions=describe_interventions(counters),
-        warnings=collect_warnings((), counters),
+        warnings=collect_warnings((), counters, requires_acts=True),
     )
 
 

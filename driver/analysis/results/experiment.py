@@ -18,6 +18,7 @@ from raftmon.driver.analysis.results.rule_outcomes import (
     Shortfall,
     describe_idle_rules,
     find_rule_shortfalls,
+    select_unmet_given,
 )
 from raftmon.driver.checkers.availability.checker import answered, only_reads
 from raftmon.driver.checkers.availability.rule_windows import list_node_acts
@@ -36,16 +37,20 @@ _ERROR_LENGTH = 200
 _ON_PROCESSES = ("pause", "kill", "stop", "restart")
 
 
-def check_experiment(history: History, faults: Sequence[FaultRow], counters: Counters | None) -> list[Result]:
+def check_experiment(
+    history: History, faults: Sequence[FaultRow], counters: Counters | None, *, requires_acts: bool = False
+) -> list[Result]:
     """Return an *unknown* result with the causes if something requested did not happen, otherwise nothing.
 
     ``faults`` are ``FaultRecord.to_json``. ``counters`` is the content of monitor.json, or None without a monitor.
+    ``requires_acts`` is whether each named fault, and each rule that was given at the start, has to meet something.
     """
     counters = counters or {}
+    unmet = list(_find_unmet(faults, counters)) if requires_acts else []
     shortfalls = [
         *find_rule_shortfalls(counters),
         *_find_fault_shortfalls(faults, counters),
-        *_find_leader_shortfall(faults),
+        *(unmet or _find_leader_shortfall(faults)),
         *_find_write_shortfall(history),
     ]
     if not shortfalls:
@@ -57,10 +62,17 @@ def check_experiment(history: History, faults: Sequence[FaultRow], counters: Cou
     return [Result(Valid.UNKNOWN, EXPERIMENT, sentence, {"causes": causes}).with_advice(advice)]
 
 
-def collect_warnings(faults: Sequence[FaultRow], counters: Counters | None) -> list[str]:
-    """Return what lacked its full effect although nothing failed. Warnings do not change the verdict."""
+def collect_warnings(
+    faults: Sequence[FaultRow], counters: Counters | None, *, requires_acts: bool = False
+) -> list[str]:
+    """Return what lacked its full effect, and does not change the verdict. See ``check_experiment``."""
     counters = counters or {}
-    warnings = [*describe_idle_rules(counters).values(), *counters.get("reloads_failed", ())]
+    idle_rules = describe_idle_rules(counters)
+    if requires_acts:
+        faults = [fault for fault in faults if not describe_unmet_fault(fault)]
+        idle_rules = {name: text for name, text in idle_rules.items() if name not in select_unmet_given(counters)}
+
+    warnings = [*idle_rules.values(), *counters.get("reloads_failed", ())]
     warnings += counters.get("rule_warnings", ())
     for fault in faults:
         if fault.get("ended_early"):
@@ -92,6 +104,23 @@ def describe_failure(fault: FaultRow) -> str:
     return f"the fault {fault['name']} failed: {fault['error']}"
 
 
+def describe_unmet_fault(fault: FaultRow) -> str:
+    """Return why a fault that the user named never began or met nothing. For any other, return an empty text."""
+    if not fault.get("is_named") or fault.get("error"):
+        return ""
+    if fault.get("unavailable"):
+        return f"the fault {fault['name']} was not injected: {fault['unavailable']}"
+    return f"the fault {fault['name']} met nothing: {fault['receipt']['sentence']}" if fault.get("met_nothing") else ""
+
+
+def _find_unmet(faults: Sequence[FaultRow], counters: Counters) -> Iterator[Shortfall]:
+    """Yield the named faults and the given rules that never began or met nothing."""
+    for name, clause in select_unmet_given(counters).items():
+        yield Shortfall(f"{name} unmet", f"rule {name} {clause}", "correct the rule, or mark it as optional")
+    for sentence in dict.fromkeys(filter(None, map(describe_unmet_fault, faults))):
+        yield Shortfall(sentence, sentence, "change the fault or the workload, so that the fault meets something")
+
+
 def _is_mismatch(fault: FaultRow) -> bool:
     return (fault.get("receipt") or {}).get("verdict") == "mismatch"
 
@@ -105,12 +134,12 @@ def _met_nothing(fault: FaultRow) -> bool:
 def _find_leader_shortfall(faults: Sequence[FaultRow]) -> Iterator[Shortfall]:
     """Yield a shortfall if every fault that was due was skipped for lack of a leader.
 
-    One such skip among other faults is only a warning, because those may have left the cluster without a leader.
+    One skip of a default or random fault is only a warning, because the others may have left the cluster leaderless.
     """
     due = [fault for fault in faults if not fault.get("never_due")]
     if due and all(fault.get("lacked_leader") for fault in due):
         sentence = "no fault was injected, because no leader was found"
-        yield Shortfall("faults", sentence, "let the faults name their nodes, as kill-n1 does, or start them later")
+        yield Shortfall("faults", sentence, "choose faults that need no leader, such as kill-one")
 
 
 def _find_fault_shortfalls(faults: Sequence[FaultRow], counters: Counters) -> Iterator[Shortfall]:

@@ -71,7 +71,8 @@ class RunFacts:
     reads. ``not_serving`` has the seconds for which each running voter was awaited in vain. ``lifted_rules`` are the
     user's rules that were taken out of force at ``ended_ns``, before the recovery was judged. It is None if all rules
     were left in force. ``connection_waits`` are those of the user's programs. The work ended early for a signal if it
-    was ``interrupted``, and for a nearly full disk if it ran ``out_of_space``.
+    was ``interrupted``, and for a nearly full disk if it ran ``out_of_space``. With ``requires_acts``, a named fault or
+    a given rule that met nothing makes the run *unknown*.
     """
 
     began_ns: int | None = None
@@ -91,6 +92,7 @@ class RunFacts:
     lifted_rules: list[str] | None = None
     connection_waits: list[ConnectionWaitRow] = field(default_factory=list)
     out_of_space: bool = False
+    requires_acts: bool = False
 
     def to_json(self) -> dict[str, Any]:
         """Return the facts as fields of ``results.json``. Those of a named tuple are left out if they are unknown."""

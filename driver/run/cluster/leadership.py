@@ -20,7 +20,7 @@ from raftmon.adapters.base import Adapter, Definite, Indefinite
 from raftmon.adapters.capabilities import Leader, Leadership, capability
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.run.cluster.group_choice import GROUP_CHOICE, GroupChoice
-from raftmon.monitor.raft.database.query import find_group_leader, leader_heard
+from raftmon.monitor.raft.database.query import find_group_leader, first_time, has_leader_message, leader_heard
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import Heads, read_heads, record_now_ns
@@ -206,6 +206,21 @@ class LeaderFinder:
         if choice.group:
             return wire  # the nodes may report the leader of another group
         return newest_leader(wire if wire is not None and wire.groups == 1 else None, statuses)
+
+    def has_read_message(self) -> bool:
+        """Whether any message has been decoded."""
+        with contextlib.suppress(InputError, sqlite3.Error), open_messages(self._record) as wire:
+            return bool(first_time(wire))
+        return False
+
+    def has_shown_leader(self) -> bool:
+        """Whether a recorded message has shown a leader, now or earlier."""
+        heads = read_heads(self._record.parent)
+        if heads is not None and heads.leader is not None:
+            return True
+        with contextlib.suppress(InputError, sqlite3.Error), open_messages(self._record) as wire:
+            return has_leader_message(wire)
+        return False
 
     def find_busiest_group(self) -> str:
         """Return the group that "the leader" refers to. Empty if there is only one, or if the adapter decides."""

@@ -160,7 +160,7 @@ class MonitorProcess:
         threading.Thread(target=self._await_death, args=(process,), name="monitor-death", daemon=True).start()
         for line in self._options.rules:  # triggers are armed before the first node starts
             if split_waiting(line) is not None:
-                client.add(line)
+                client.add_given(line)
         return client
 
     def _config(self, topology: Topology, system: str) -> MonitorConfig:
@@ -176,6 +176,7 @@ class MonitorProcess:
             # Rules that wait for a trigger are added once the monitor is ready.
             rules=tuple(line for line in options.rules if split_waiting(line) is None),
             setup_rules=options.setup_rules,
+            first_leader=options.leader,
             scripts=options.scripts,
             rule_options=options.rule_options,
             codecs=options.codecs,

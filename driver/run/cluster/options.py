@@ -65,22 +65,29 @@ class ClusterOptions:
 
 
 RULES = ("first-leader", "first-leader-refused")
-"""The names of the rules that ``first_rules`` returns."""
+"""The names of the rules that ``write_election_rules`` returns."""
 
 
 def first_rules(node: str, nodes: int, adapter: object) -> tuple[str, ...]:
     """Return the rules by which only this node can win an election. Empty if leaders can hand over.
 
-    The others' requests still reach the node, so its next term is newer than theirs. Its links are not silent either,
-    which some systems take for broken connections. Raises InputError if the cluster has no such node, or only one.
+    Raises InputError if the cluster has no such node, or only one.
     """
     names = [f"n{number}" for number in range(1, nodes + 1)]
+    rules = write_election_rules(node, names)
+    return () if isinstance(adapter, MoveLeader) else rules
+
+
+def write_election_rules(node: str, names: Sequence[str]) -> tuple[str, ...]:
+    """Return the lines ``NAME: RULE`` by which only one of the named nodes can win an election.
+
+    The others' requests still reach the node, so its next term is newer than theirs. Its links are not silent either,
+    which some systems take for broken connections. Raises InputError if there is no such node, or no other.
+    """
     if node not in names:
         raise InputError(f"leader {node!r}: there is no such node (available: {', '.join(names)})")
-    if nodes == 1:
+    if len(names) == 1:
         raise InputError("a cluster of one node has no other leader: leave leader out")
-    if isinstance(adapter, MoveLeader):
-        return ()
     rivals = ",".join(name for name in names if name != node)
     requests_rule, responses_rule = RULES
     return (

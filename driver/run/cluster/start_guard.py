@@ -1,7 +1,7 @@
 """Keeps the user's rules from blocking the start of a cluster.
 
 A rule without a time window acts while the cluster forms. If the start is overdue and such rules act, they are lifted
-until it is over.
+until it is over. They are suspended while raftmon itself acts on the formed cluster, so that it triggers none.
 """
 
 from __future__ import annotations
@@ -55,6 +55,7 @@ class StartGuard:
         self.is_extended = False
         self._cluster = cluster
         self._lifted_because = ""
+        self._has_suspended = False
 
     @contextlib.contextmanager
     def watching(self, missing: str, overdue_s: float) -> Iterator[None]:
@@ -83,8 +84,18 @@ class StartGuard:
                 reason += f". {', '.join(crashed)} crashed after a rule had changed data"
             raise NotFormed(f"{reason}. The nodes' output is in {cluster.folder.path / 'nodes'}") from error
 
+    def suspend_rules(self) -> None:
+        """Hide all traffic from the user's rules and triggers until ``restore``. They keep their counts and state."""
+        monitor = self._cluster.monitor
+        if monitor is not None and self._cluster.options.has_user_rules:
+            self._has_suspended = True
+            monitor.switch_set_up(on=True)
+
     def restore(self) -> None:
-        """Restore the rules, if they were lifted."""
+        """Restore the rules, if they were suspended or lifted."""
+        if self._has_suspended and self._cluster.monitor is not None:
+            self._has_suspended = False
+            self._cluster.monitor.switch_set_up(on=False)
         if self._lifted_because:
             self._lifted_because = ""
             self._cluster.restore_user_rules()

@@ -40,16 +40,29 @@ class Receipt(NamedTuple):
     verdict: Literal["confirmed", "mismatch", "inconclusive"]
     sentence: str
 
+    @property
+    def met_nothing(self) -> bool:
+        """Whether the fault was in force and nothing shows that it affected anything, so that it was not tested."""
+        return self.verdict == "inconclusive"
+
     def to_json(self) -> dict[str, str]:
         """Return the receipt for results.json."""
         return self._asdict()
+
+
+class ActedReceipt(Receipt):
+    """An inconclusive receipt of a fault that has acted all the same, such as a cut of an idle link."""
+
+    @property
+    def met_nothing(self) -> bool:
+        return False
 
 
 def receipt_of(fault: Any, target: Target) -> Receipt:
     """Return the fault's receipt. Call it just before the fault is healed. It raises only a user's SystemExit."""
     get_receipt = getattr(fault, "receipt", None)
     if get_receipt is None:
-        return Receipt("inconclusive", "this fault provides no evidence of its effect")
+        return ActedReceipt("inconclusive", "this fault provides no evidence of its effect")
     try:
         receipt: Receipt = get_receipt(target)
     except Exception as error:  # a failed receipt must not end the run
@@ -57,9 +70,14 @@ def receipt_of(fault: Any, target: Target) -> Receipt:
     return receipt
 
 
+def is_built_in(fault: Fault) -> bool:
+    """Whether the fault is one of raftmon's own."""
+    return type(fault).__module__.startswith(f"{__package__}.")
+
+
 def has_instant_receipt(fault: Fault) -> bool:
-    """Whether the fault's receipt needs no response of a node, for which a test's next step would have to wait."""
-    return bool(getattr(fault, "instant_receipt", False))
+    """Whether the receipt needs no response of a node, which would delay a test. A user's fault is taken to be so."""
+    return bool(getattr(fault, "instant_receipt", not is_built_in(fault)))
 
 
 def of_rules(target: Target, name: str, what: str = "stopped", noun: str = "packets") -> Receipt:
@@ -201,12 +219,10 @@ ROLES = ("leader", "follower")
 SELECTORS = ("leader", "one", "follower", "minority", "majority", "all", "all-but-one")
 
 
-def how_to_name_it(system: str) -> str:
-    """Return what a user can do if the leader of a system cannot be determined."""
-    return (
-        f"give the adapter of {system} a method leadership(node, timeout_s) (docs/adapters.md), or --codec FILE.py "
-        "that reads its Raft messages (docs/reference/raft.md)"
-    )
+HOW_TO_FIND_LEADER = (
+    "choose a fault such as kill-one or kill-n1, or give a --codec that reads the messages (docs/reference/raft.md). "
+    "An adapter in Python may have a method leadership instead"
+)
 
 
 def need_leader(target: Target, wait_s: float | None = None) -> str:
@@ -216,7 +232,7 @@ def need_leader(target: Target, wait_s: float | None = None) -> str:
         return leader
 
     nodes_report_leader = target.capability(Leader) is not None
-    advice = "" if nodes_report_leader else f", as only its messages could tell: {how_to_name_it('this system')}"
+    advice = "" if nodes_report_leader else f", as only its messages could tell: {HOW_TO_FIND_LEADER}"
     raise Unavailable(f"no leader was found for {wait_s:g} s{advice}")
 
 
@@ -313,13 +329,15 @@ _ONE_NODE = ("one", "leader", "follower")
 class PlannedCluster:
     """A planned cluster, with the properties that faults check.
 
-    ``codec`` decodes the messages between its nodes. It is None if they cannot be decoded.
+    ``codec`` decodes the messages between its nodes. It is None if they cannot be decoded. ``hides_leader`` is whether
+    the running cluster has shown that its messages name no leader.
     """
 
     topology: Topology
     adapter: Adapter
     codec: Codec | None
     application_hosts: tuple[str, ...] = ()
+    hides_leader: bool = False
 
     def capability(self, kind: type) -> Any:
         """Return the adapter's capability of this kind, or None."""
@@ -327,8 +345,8 @@ class PlannedCluster:
 
     @property
     def leaderless(self) -> bool:
-        """Whether the leader cannot be determined: nodes do not report it, and their messages cannot be decoded."""
-        return self.codec is None and self.capability(Leader) is None
+        """Whether the leader cannot be determined: neither the nodes nor their messages name it."""
+        return (self.codec is None or self.hides_leader) and self.capability(Leader) is None
 
     @property
     def followed(self) -> bool:
@@ -438,7 +456,7 @@ class FaultKind:
             return reason
 
         if cluster.leaderless and self.asks_for_leader(options):
-            return f"the leader cannot be determined: {how_to_name_it(cluster.adapter.name)}"
+            return f"the leader cannot be determined: {HOW_TO_FIND_LEADER}"
         return self._check_messages(cluster, when)
 
     def _check_messages(self, cluster: PlannedCluster, trigger: str | None) -> str | None:

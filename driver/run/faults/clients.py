@@ -10,7 +10,7 @@ from random import Random
 from raftmon.driver.run.applications.instance import Application
 from raftmon.driver.run.cluster.first_act import note_act
 from raftmon.driver.run.faults import grudges
-from raftmon.driver.run.faults.base import Effect, Receipt, Target, Unavailable
+from raftmon.driver.run.faults.base import ActedReceipt, Effect, Receipt, Target, Unavailable
 from raftmon.driver.run.faults.links import Partition
 from raftmon.driver.run.faults.nodes import PauseFault
 from raftmon.setup.errors import InputError, RaftmonError
@@ -122,7 +122,7 @@ class RestartClients(KillClients):
     def receipt(self, _target: Target) -> Receipt:
         """Return a receipt that is confirmed if the new processes run."""
         if ended := [instance.name for instance in self._restarted if not instance.alive]:
-            return Receipt("inconclusive", f"{', '.join(ended)} ended after the restart")
+            return ActedReceipt("inconclusive", f"{', '.join(ended)} ended after the restart")
         return Receipt("confirmed", "the application ended by SIGKILL and runs as a new process")
 
 

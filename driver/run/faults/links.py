@@ -17,6 +17,7 @@ from raftmon.driver.run.cluster.first_act import collect_acts, note_act
 from raftmon.driver.run.faults import grudges
 from raftmon.driver.run.faults.base import (
     ROLES,
+    ActedReceipt,
     Background,
     Effect,
     Receipt,
@@ -137,8 +138,9 @@ class _RulesOnLinks:
         return f"{links} {action}"
 
     def receipt(self, target: Target) -> Receipt:
-        """Return a receipt with the number of packets that the rules stopped."""
-        return self._count_packets(target, "stopped")
+        """Return a receipt with the number of packets that the rules stopped. A cut acts on an idle link too."""
+        receipt = self._count_packets(target, "stopped")
+        return ActedReceipt(*receipt) if receipt.met_nothing else receipt
 
     def _count_packets(self, target: Target, outcome: str) -> Receipt:
         name = self._rules_name or ""
@@ -290,7 +292,8 @@ class Intermittent(Partition):
 
             cuts = counted(self.cuts, "cut")
             if not self._stopped_packets:
-                return Receipt("inconclusive", f"nothing was sent on those links during {cuts}")
+                kind = ActedReceipt if self.cuts else Receipt
+                return kind("inconclusive", f"nothing was sent on those links during {cuts}")
             receipt = Receipt("confirmed", f"{self._stopped_packets:,} packets stopped in {cuts}")
             return self._name_unaffected_links(receipt)
 
@@ -398,7 +401,7 @@ class BadLinks(_RulesOnLinks):
             matched, _ = target.rule_counts(self._rules_name or "")
             chance_to_spare_all = (1 - self._chance) ** matched
             if chance_to_spare_all > _IMPLAUSIBLE:
-                return Receipt("inconclusive", f"{receipt.sentence}, which can be chance with so few")
+                return ActedReceipt("inconclusive", f"{receipt.sentence}, which can be chance with so few")
         return receipt
 
 

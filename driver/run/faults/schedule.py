@@ -12,13 +12,15 @@ kill-leader@when(MsgSnap -> n3)..3s     for 3 s after this message (message_rule
 schedule.toml                           [[fault]] name = "kill-leader", start = "5s", stop = "9s"
                                         [[fault]] name = "kill-leader", when = "term > 5", for = "3s"
 random                                  drawn by the seed; --mtbf is the mean time between them
+
+Commas join any of these, and the faults add up.
 """
 
 from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from random import Random
@@ -43,6 +45,7 @@ class PlannedFault:
 
     With ``when``, the fault starts when that trigger fires. Then ``start_s`` is 0, when the wait begins, and ``stop_s``
     is the fault's duration. ``asked_stop_s`` is the requested end if the workload ends before it, and otherwise None.
+    A fault ``is_named`` by the user unless it is random or a default.
     """
 
     name: str
@@ -51,6 +54,7 @@ class PlannedFault:
     options: Mapping[str, str] = field(default_factory=dict)
     when: str | None = None
     asked_stop_s: float | None = field(default=None, compare=False)
+    is_named: bool = field(default=True, compare=False)
 
     @property
     def cut_short(self) -> str:
@@ -63,25 +67,35 @@ class PlannedFault:
     def to_json(self) -> dict[str, Any]:
         """Return the fault for config.json. ``when`` is included only if there is a trigger."""
         fields = asdict(self)
-        del fields["asked_stop_s"]
+        del fields["asked_stop_s"], fields["is_named"]
         if self.when is None:
             del fields["when"]
         return fields
 
 
+def _split_entries(text: str) -> list[str]:
+    """Return the entries of a text of ``--fault``. The path of a schedule that stands alone may contain commas."""
+    if has_suffix(text, ".toml") and os.path.exists(text):
+        return [text]
+    return [entry for entry in parts_of(text) if entry]
+
+
 def with_whole_paths(text: str, folder: Path | None = None) -> str:
     """Return the text of ``--fault`` with absolute paths of the files in it, so that it works in any folder."""
-    if has_suffix(text, ".toml"):
-        return os.path.abspath(text)
-    if ".py" not in text:
-        return text
-
     entries = []
-    for entry in parts_of(text):
+    for entry in _split_entries(text):
+        if has_suffix(entry, ".toml"):
+            entries.append(os.path.abspath(entry))
+            continue
         match = _ENTRY.fullmatch(entry)
         name = match["name"] if match else ""
         entries.append(whole_path(name, folder) + entry.removeprefix(name))
     return ",".join(entries)
+
+
+def join_faults(texts: Iterable[str]) -> str:
+    """Return one text, with absolute paths, for the values of repeated ``--fault`` options, which add up."""
+    return ",".join(with_whole_paths(text) for text in texts if text.strip() not in ("", "none")) or "none"
 
 
 def _share_intervals(entries: Sequence[str], kind_of: Callable[[str], FaultKind]) -> list[str]:
@@ -224,7 +238,7 @@ def _random_plan(known: Sequence[str], run_s: float, mtbf_s: float, random: Rand
     start_s = min(random.expovariate(1 / mtbf_s), run_s / 3)  # so that a short run has a fault, too
     while start_s < 0.9 * run_s:
         stop_s = min(start_s + random.uniform(1.0, max(1.0, mtbf_s)), 0.95 * run_s)
-        planned.append(PlannedFault(random.choice(list(known)), round(start_s, 3), round(stop_s, 3)))
+        planned.append(PlannedFault(random.choice(list(known)), round(start_s, 3), round(stop_s, 3), is_named=False))
         start_s = stop_s + random.expovariate(1 / mtbf_s)
     return planned
 
@@ -251,17 +265,19 @@ def plan_faults(
     ``kind_of`` returns the row for a name, or raises InputError. ``random`` draws from the names ``random_from``.
     Whether the hosts in triggers exist is not checked here: see ``check_triggers``.
     """
-    text = text.strip()
-    if text in ("", "none"):
-        return []
-    if text == "random":
-        return _random_plan(random_from, run_s, mtbf_s, Random(f"{seed}/faults"))
+    planned = []
+    entries = []
+    random = Random(f"{seed}/faults")
+    for entry in _split_entries(text.strip()):
+        if entry == "random":
+            planned += _random_plan(random_from, run_s, mtbf_s, random)
+        elif has_suffix(entry, ".toml"):
+            planned += _from_toml(Path(entry), kind_of, run_s)
+        elif entry != "none":
+            entries.append(entry)
 
-    if has_suffix(text, ".toml"):
-        planned = _from_toml(Path(text), kind_of, run_s)
-    else:
-        entries = _share_intervals([entry for entry in parts_of(text) if entry], kind_of)
-        planned = [_plan_entry(entry, index, len(entries), kind_of, run_s) for index, entry in enumerate(entries)]
+    entries = _share_intervals(entries, kind_of)
+    planned += [_plan_entry(entry, index, len(entries), kind_of, run_s) for index, entry in enumerate(entries)]
     check_triggers(planned, hosts=())
     return sorted(planned, key=lambda fault: fault.start_s)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from random import Random
 
-from raftmon.driver.run.faults.base import Effect, Receipt, Target
+from raftmon.driver.run.faults.base import ActedReceipt, Effect, Receipt, Target
 from raftmon.driver.run.faults.links import CUT_MECHANISMS, Partition
 from raftmon.driver.run.faults.nodes import KillFault, NodeFault, PauseFault
 from raftmon.driver.run.faults.versions import Upgrade
@@ -94,7 +94,7 @@ class CutStep(Partition):
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of stopped packets, which only the monitor counts."""
         if self._in_router:
-            return Receipt("inconclusive", "the router does not count the packets that it discards")
+            return ActedReceipt("inconclusive", "the router does not count the packets that it discards")
         return super().receipt(target)
 
     def stop(self, target: Target) -> None:

@@ -21,7 +21,16 @@ from typing import Any
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Authentication, Compact, Defragment, Downgrade, MoveLeader, Snapshot
 from raftmon.driver.run.cluster.first_act import note_act
-from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
+from raftmon.driver.run.faults.base import (
+    ActedReceipt,
+    Effect,
+    OnNodes,
+    Receipt,
+    Target,
+    Unavailable,
+    need_leader,
+    select,
+)
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.events import OperationCalled
@@ -262,10 +271,10 @@ class EnableDowngrade(OnNodes):
             return Receipt("inconclusive", "no downgrade was enabled")
         data_versions = _read_data_versions(target)
         versions = ", ".join(f"{node} {version or 'unknown'}" for node, version in data_versions.items())
-        return Receipt(
-            "confirmed" if set(data_versions.values()) == {self._to} else "inconclusive",
-            f"the nodes' data are of version: {versions}",
-        )
+        sentence = f"the nodes' data are of version: {versions}"
+        if set(data_versions.values()) == {self._to}:
+            return Receipt("confirmed", sentence)
+        return ActedReceipt("inconclusive", sentence)
 
     def stop(self, target: Target) -> None:
         """Cancel the downgrade, unless older servers have completed it."""

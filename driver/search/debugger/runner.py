@@ -169,6 +169,7 @@ def run_session(plan: DebugPlan, console: Console, cluster: Cluster) -> Callable
         remove_pauses(folder.path, freezer.pauses)
         # The facts get no end, so that a time without operations does not count as an outage.
         facts.began_ns = session.began_ns
+        facts.requires_acts = False  # the user may leave at any time
         to_own_time = own_time(freezer.pauses)
         facts.faults = [convert_times(record.to_json(), to_own_time) for record in faults.records]
 

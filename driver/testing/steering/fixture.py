@@ -603,7 +603,7 @@ class TestRaft(SteeredNetwork):
 
         Otherwise a caller may wait for the greeting of a paused node for ever, and hold a lock meanwhile.
         """
-        return [self._add_auxiliary(f"target {node} syn and not ack reject") for node in nodes]
+        return [self.monitor.add(f"target {node} syn and not ack reject optional") for node in nodes]
 
     @property
     def cuts_power(self) -> bool:

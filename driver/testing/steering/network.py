@@ -32,7 +32,7 @@ Where = Callable[[Message], object]
 ANY = "(term >= 0 or not term >= 0)"
 """Matches every message, whatever kinds a codec defines. ``all`` would match packets."""
 
-FOLLOW_STREAMS = "steering: term < 0 drop"
+FOLLOW_STREAMS = "steering: term < 0 drop optional"
 """A rule that matches nothing. With it, the monitor follows every stream from its first byte."""
 
 _POLL_S = 0.03
@@ -89,7 +89,6 @@ class SteeredNetwork:
         self._gate: str | None = None
         self._unread = 0
         self._initial_rules = {rule["name"] for rule in monitor.rules()}
-        cluster.activity.warnings.auxiliary_rules.add(FOLLOW_STREAMS.partition(":")[0])
 
     def close(self) -> None:
         """Close the record of messages. The rules stay."""
@@ -279,18 +278,12 @@ class SteeredNetwork:
         group = f' and group has "{self.group}"' if self.group else ""
         return f"{ANY} and ({condition}){group}"
 
-    def _add_auxiliary(self, line: str) -> str:
-        """Add a rule that need not match anything, and return its name."""
-        name = self.monitor.add(line)
-        self.cluster.activity.warnings.auxiliary_rules.add(name)
-        return name
-
     def _replace_gate(self, allowed: tuple[str, ...]) -> None:
         # While both gates exist, only what both allow passes.
         self.has_recovered = False
         previous = self._gate
         forbidden = " and ".join(f"not ({condition})" for condition in allowed)
-        self._gate = self._add_auxiliary(f"{self._in_group(forbidden or ANY)} drop")
+        self._gate = self.monitor.add(f"{self._in_group(forbidden or ANY)} drop optional")
         self._allowed = allowed
         if previous is not None:
             self.monitor.remove(previous)

@@ -192,6 +192,13 @@ def find_group_leader(connection: sqlite3.Connection, group: str = "") -> GroupL
     return GroupLeader(group, state["leader"], term, state["nodes"], sort_numerically(groups))
 
 
+def has_leader_message(connection: sqlite3.Connection) -> bool:
+    """Whether any node has sent a message that only a leader sends."""
+    kinds = sorted(LEADER_KINDS)
+    query = f"SELECT 1 FROM messages WHERE kind IN ({', '.join('?' * len(kinds))}) AND term > 0 LIMIT 1"
+    return connection.execute(query, kinds).fetchone() is not None
+
+
 def leader_heard(connection: sqlite3.Connection, group: str, leader: str, term: int, after_ns: int) -> bool:
     """Whether ``leader`` sent a leader's message of ``term`` after that time (ns, recording's clock)."""
     kinds = sorted(LEADER_KINDS)

@@ -157,8 +157,8 @@ class Cursor(FilterParser[Match]):
             raise complain(self.line, token.column, str(error), token.width) from error
 
 
-MODIFIERS = ("probability", "every", "count", "after", "for")
-"""The keywords after an action, which limit how often and how long the rule acts."""
+MODIFIERS = ("probability", "every", "count", "after", "for", "optional")
+"""The keywords after an action, which say how often and how long the rule acts, and whether it has to."""
 
 T_co = TypeVar("T_co", covariant=True)
 

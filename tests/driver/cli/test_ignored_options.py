@@ -23,7 +23,8 @@ from tests.support.command_line import raftmon
         ("--mtbf 3 --fault intermittent-full", {"faults": "intermittent-full", "mtbf_s": 3}, []),
         ("--fault intermittent-full", {"faults": "intermittent-full"}, ["intermittent-full"]),
         ("--strict --trust", {}, ["--trust", "--strict"]),
-        ("--fault halves --fault kill-one", {}, ["--fault"]),
+        ("--fault halves --fault kill-one", {}, []),
+        ("--nodes 3 --nodes 5", {"nodes": 5}, ["--nodes"]),
         ("--rule drop --rule accept -v -v", {}, []),
         ("--client a --client b --rate 5", {"rate": 5}, ["--rate"]),
         ("--client a --client-hosts 3", {"programs": ("a",), "client_hosts": 3}, ["--client-hosts"]),
@@ -107,3 +108,9 @@ def test_a_fault_file_has_nothing_that_is_ignored(more, named, tmp_path):
     path.write_text(f'[[fault]]\nname = "kill-one"\n{more}\n')
     with pytest.raises(InputError, match=f"'{named}'"):
         make_plan(RunConfig(faults=str(path)))
+
+
+@pytest.mark.parametrize(("own", "faults"), [("none", "halves,bridge"), ("kill-one", "kill-one,halves,bridge")])
+def test_the_faults_after_the_dashes_add_to_those_of_a_cell(own, faults):
+    (cell,) = Matrix(("memory",), faults=(own,), options=("--fault", "halves", "--fault", "bridge")).cells()
+    assert run_options.config_of(run_options.make_run_parser().parse_args(list(cell.options))).faults == faults

@@ -114,3 +114,8 @@ def test_a_rule_on_messages_is_refused_for_the_missing_recording(rule: str):
 def test_options_on_nodes_are_refused_for_the_missing_nodes(option: dict[str, Any]):
     with pytest.raises(InputError, match="memory has no nodes"):
         plan(system="memory", server=None, **option)
+
+
+def test_a_program_is_not_judged_as_another_workload():
+    config = plan(programs=("true",), workload="bank", workload_options=("accounts=3",)).config
+    assert (config.workload, config.workload_options) == ("register", ())

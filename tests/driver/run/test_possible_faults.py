@@ -1,10 +1,13 @@
 """Faults that look for a leader are refused before the run where nobody can say who leads."""
 
+from pathlib import Path
+
 import pytest
 
 from raftmon.adapters.registry import system
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run.plan import make_plan
+from raftmon.driver.run.faults.registry import fault_kind
+from raftmon.driver.run.plan import make_plan, plan_without_leader
 from raftmon.setup.errors import InputError
 
 SYSTEM = """
@@ -37,9 +40,9 @@ def planned(tmp_path):
 
 
 @pytest.mark.parametrize("fault", ["kill-leader", "full-partition", "power-cut(node=leader)", "cut(links=leader->n2)"])
-def test_both_cures_are_named(planned, monkeypatch, fault):
+def test_the_cures_are_named(planned, monkeypatch, fault):
     monkeypatch.setattr("raftmon.driver.run.faults.disks.why_not", lambda: None)  # a plan needs no FUSE
-    with pytest.raises(InputError, match=r"the leader cannot be determined.*leadership\(node, timeout_s\).*--codec"):
+    with pytest.raises(InputError, match=r"the leader cannot be determined.*kill-one.*--codec.*in Python.*leadership"):
         planned(fault)
 
 
@@ -58,3 +61,17 @@ def test_the_default_and_the_random_faults_are_done_to_any_node(planned):
         name for name in drawn if "leader" in name or name in ("full-partition", "partial-partition", "one-way")
     }
     assert planned(RunConfig().faults, more=LEADERSHIP) == ["partial-partition", "kill-leader"]
+
+
+def test_only_the_faults_that_the_user_did_not_name_change_if_the_running_cluster_names_no_leader():
+    described = str(Path(__file__).parents[3] / "examples/my-raft/my-raft.toml")
+
+    def list_faults(**changes):
+        plan = make_plan(RunConfig(system=described, **changes))
+        return [fault.name for fault in plan_without_leader(plan, system(described)).faults]
+
+    assert list_faults() == ["full-partition-one", "kill-one"]
+    named, *drawn = list_faults(faults="kill-leader@0s..1s,random", duration_s=500)
+    assert named == "kill-leader"
+    assert drawn
+    assert not any(fault_kind(name).asks_for_leader({}) for name in drawn)

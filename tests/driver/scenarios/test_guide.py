@@ -26,6 +26,18 @@ def test_the_example_finds_no_lost_write_in_etcd(tmp_path: Path) -> None:
     assert (attempts["shown"], attempts["of"], attempts["could_not_be_set_up"]) == (0, 1, 0), process.stderr
 
 
+@pytest.mark.servers
+def test_a_scenario_whose_rule_matched_nothing_is_not_set_up(tmp_path: Path) -> None:
+    idle_play = "\ndef play(stage):\n    stage.monitor.add('MsgApp key = colour drop')\n"
+    (tmp_path / "lost_write.py").write_text(EXAMPLE + idle_play)
+
+    command = command_line("reproduce", "./lost_write.py", "--repeat", 1)
+    process = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=300, check=False)
+
+    assert "rule r1 matched nothing" in " ".join((process.stdout + process.stderr).split())
+    assert process.returncode == 2
+
+
 def test_two_copies_of_the_example_need_different_names(tmp_path: Path, capsys) -> None:
     files = [tmp_path / "first.py", tmp_path / "second.py"]
     for file in files:

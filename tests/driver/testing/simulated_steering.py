@@ -349,7 +349,6 @@ def _make_cluster(world):
         members=SimpleNamespace(add=world.add_member),
         folder="",
         is_judged=False,
-        activity=SimpleNamespace(warnings=SimpleNamespace(auxiliary_rules=set())),
         others=lambda node: [other for other in nodes if other != node],
         recorded=connect,
         connect=connect,

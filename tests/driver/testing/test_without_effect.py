@@ -17,6 +17,19 @@ def test_typo(cluster, monitor):
     with monitor.rule("MsgApp key = colour drop"):
         cluster.client("n1").write("color", 1)
 
+def test_guards(monitor):
+    with monitor.rule("MsgSnap drop optional"), monitor.rule(lambda view: None, match="MsgSnap", optional=True):
+        with monitor.rule("when leader changes: n1->n2 drop", optional=True):
+            pass
+
+def test_trigger_that_never_fires(monitor):
+    with monitor.rule("when MsgSnap: n1->n2 drop"):
+        pass
+
+def test_fault_that_meets_nothing(cluster):
+    with cluster.fault("lose-messages(kind=MsgSnap)"):
+        cluster.client("n1").write("color", 1)
+
 def test_rule_on_an_unused_client_host(cluster, monitor):
     with monitor.rule("n1->c1 drop"):
         cluster.client("n1").write("color", 2)
@@ -120,15 +133,20 @@ def find_warnings(output):
     return {line: text for text, line in re.findall(r"test_theirs.py:\d+: RaftmonWarning: (.*)\n +(.*)", output)}
 
 
-def test_warnings_stand_at_their_lines_and_a_forgotten_with_fails(tmp_path):
+def test_what_met_nothing_is_reported_at_its_line_and_a_forgotten_with_fails(tmp_path):
     output = run_project(tmp_path, SHARED, "-rP").stdout
-    assert "3 failed, 9 passed, 8 warnings" in output, output
+    assert "8 failed, 7 passed, 4 warnings" in output, output
 
-    warnings = find_warnings(output)
-    assert "matched nothing" in warnings.pop('with monitor.rule("MsgApp key = colour drop"):')
-    assert "nothing was running on c1" in warnings.pop('cluster.pause("c1")')
-    assert "was given no node" in warnings.pop("cluster.kill()")
-    assert "rule idle matched nothing" in warnings.pop("def test_last(cluster):")
+    for test, reason in {
+        "typo": "matched nothing: no message that reached it met the condition",
+        "trigger_that_never_fires": "never began: it waited for the trigger 'when MsgSnap'",
+        "fault_that_meets_nothing": "lose-messages showed no effect",
+        "pause_of_nothing": "was given no node\n.*nothing was running on c1",
+        "last": "rule idle matched nothing",
+    }.items():
+        assert re.search(rf"_ test_{test} _+\nnot set up: test_theirs.py:\d+: .*{reason}", output), output
+
+    warnings = find_warnings(output)  # of cuts, which were in force
     assert len(warnings) == 4
     assert all('inside `with cluster.on("c1"):`' in text for text in warnings.values())
 
@@ -157,6 +175,23 @@ def test_a_filter_makes_a_warning_fail_its_test(tmp_path):
     assert "a rule must name its host" in output
     assert len(list(tmp_path.glob("store/test-*/*/results.json"))) == 3
     assert "its own rule changed data, so these checks do not count" in output
+
+
+def test_a_rule_of_the_command_line_has_to_match_in_one_test(tmp_path):
+    project = """
+pytestmark = pytest.mark.cluster(nodes=2)
+
+def test_write(cluster):
+    cluster.client("n1").write("color", 1)
+
+def test_nothing(cluster):
+    pass
+"""
+    rules = [f"--raftmon-rule=MsgApp key = {key} delay 1ms" for key in ("color", "colour")]
+    session = run_project(tmp_path, project, *rules)
+    assert "2 passed" in session.stdout, session.stdout
+    assert session.returncode == 1
+    assert re.findall("not set up: in every test, the rule '(.*)'", session.stdout) == ["MsgApp key = colour delay 1ms"]
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,7 @@ from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.scripts import Scripts
+from raftmon.monitor.rules.unmet import RuleLedger
 from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Link
@@ -39,6 +40,8 @@ class Served:
         self.sees_tls = False
         self.rules_waiting = {}
         self.rules_refused = {}
+        self.ledger = RuleLedger()
+        self.first_leader = None
         self.path = path
         self.failure = None
         self.scripts = Scripts(scripts, names=NAMES, links=LINKS, seed="seed", note=str, strict=False)

@@ -121,8 +121,8 @@ def test_a_failure_names_its_rule_and_another_rule_keeps_acting(tmp_path, place,
     assert "mine" in report.splitlines()[0]
     assert FAILURES[failure][1] in report
 
-    counts, warnings = orjson.loads(orjson.dumps([bench.engine.stats(), bench.guard.warnings]))
-    assert counts["mine"]["errors"] or "rule mine" in warnings[0]
+    counts, failed_hooks = orjson.loads(orjson.dumps([bench.engine.stats(), bench.guard.failed_hooks]))
+    assert counts["mine"]["errors"] or failed_hooks["mine"].startswith(f"{place}(): ")
     assert not counts["other"]["errors"]
 
 

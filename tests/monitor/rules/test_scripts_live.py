@@ -8,6 +8,7 @@ import orjson
 import pytest
 
 from raftmon.driver.analysis.results.experiment import collect_warnings
+from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
 from raftmon.setup.util.events import ScriptRejected
 from tests.monitor.live import Live, echo, exchange, until
 
@@ -87,4 +88,5 @@ def test_failures_of_a_task_and_of_a_hook_reach_the_results(tmp_path: Path) -> N
         live.connect()
         counters = live.finish()
     assert counters["rules"]["broken"]["first_error"].startswith("task 'job': ValueError")
-    assert collect_warnings((), counters) == ["done() of rule broken failed: ValueError: \\ud800 (broken.py:2)"]
+    _, of_hook = find_rule_shortfalls(counters)
+    assert of_hook.sentence == "rule broken raised in done(): ValueError: \\ud800 (broken.py:2)"

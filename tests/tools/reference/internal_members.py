@@ -8,13 +8,13 @@ INTERNAL_MEMBERS = {
     # raftmon.faults
     "FaultKind": "asks_for_leader why_not unavailable check made",
     "FaultOption": "value check",
-    "Receipt": "to_json",
+    "Receipt": "to_json met_nothing",
     "Target": """
         __init__ create star inspect_restored codecs monitor_pid why_monitor_died check_alive show_rule_output
         start_guard describe_hindrance lift_user_rules restore_user_rules begin_clock acts start_requested revive
         find_removal_ns deaths take_deaths list_exits restarted spawn list_voters
         is_undisturbed read_counters has_left list_reported_roles start_limit_s
-        find_busiest_group
+        find_busiest_group hides_leader has_read_message has_shown_leader
         find_leader arm armed find_hit_links message_reach silence_hosts start_once_with program application_hosts
     """,
     # raftmon.rules
@@ -33,7 +33,7 @@ INTERNAL_MEMBERS = {
     "TestCluster": "__init__ close seed_choices fault_count",
     "TestHistory": "__init__",
     "TestMembers": "__init__",
-    "TestMonitor": "__init__ close node begin take_acts kill start stop",
+    "TestMonitor": "__init__ close node begin add_given switch_set_up take_acts kill start stop",
     "TestRaft": "__init__ close heal_at_end list_unread_types need_all_read need_connected need_asked "
     "describe_power_cuts choose_group_of_keys",
 }

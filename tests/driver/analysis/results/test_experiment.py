@@ -12,7 +12,7 @@ from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.cli import main
-from raftmon.driver.run.faults.base import Effect, Receipt
+from raftmon.driver.run.faults.base import ActedReceipt, Effect, Receipt
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
@@ -25,7 +25,7 @@ ACTED = {"packets": 9, "hits": 9, "bytes": 0, "errors": 0}
 RAISED = {**ACTED, "errors": 2, "first_error": "KeyError: 3 (mine.py:4)"}
 
 
-def judge(path: Path, operations=HEALTHY, faults=(), **counters: Any) -> Results:
+def judge(path: Path, operations=HEALTHY, faults=(), *, requires_acts=False, **counters: Any) -> Results:
     """Write a run with these sequential operations and counters of the monitor, and judge it."""
     events = []
     for number, operation in enumerate(operations):
@@ -37,7 +37,7 @@ def judge(path: Path, operations=HEALTHY, faults=(), **counters: Any) -> Results
     folder.history.write_bytes(b"".join(orjson.dumps(event) + b"\n" for event in events))
     folder.save(CONFIG, {"config": {"workload": "register"}})
     folder.save("monitor.json", {"finished": True, **counters})
-    results = judge_run(folder, RunFacts(began_ns=SECOND, faults=list(faults)))
+    results = judge_run(folder, RunFacts(began_ns=SECOND, faults=list(faults), requires_acts=requires_acts))
     folder.save(RESULTS, results.to_json())
     return results
 
@@ -218,3 +218,44 @@ def test_a_fault_on_a_node_that_met_nothing_gets_a_warning(tmp_path, has_own_rec
     results = judge(tmp_path, faults=[fault])
     assert results.valid is Valid.YES
     assert any("full-disk showed no effect" in warning for warning in results.warnings) is has_own_receipt
+
+
+IDLE_CUT = FaultRecord(PlannedFault("cut", 1, 2), receipt=ActedReceipt("inconclusive", "nothing was sent")).to_json()
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause"),
+    [
+        (skip("its trigger never fired"), "the fault kill-leader was not injected: its trigger never fired"),
+        (skip("the run ended", never_due=True), "the fault kill-leader was not injected: the run ended"),
+        (make_fault("full-disk", "inconclusive"), "the fault full-disk met nothing: the evidence"),
+    ],
+)
+def test_a_fault_that_met_nothing_makes_a_run_unknown_only_if_the_user_named_it(tmp_path, fault, cause):
+    results = judge(tmp_path, faults=[fault, make_fault("kill-n2", "confirmed"), IDLE_CUT], requires_acts=True)
+    assert get_causes(results) == [cause]
+    assert results.warnings == []
+    assert "--replay" not in render(results)
+
+    assert judge(tmp_path, faults=[{**fault, "is_named": False}], requires_acts=True).valid is Valid.YES
+    assert judge(tmp_path, faults=[fault]).valid is Valid.YES  # as in a stored run
+
+
+def test_a_rule_that_met_nothing_makes_a_run_unknown_only_if_it_was_given_at_the_start(tmp_path):
+    unmet = dict.fromkeys(("mine", "by-ctl"), "never began: it waited for a leader")
+    results = judge(tmp_path, requires_acts=True, rules_unmet=unmet, rules_given={"mine": "leader->* drop"})
+    assert get_causes(results) == ["rule mine never began: it waited for a leader"]
+    assert results.warnings == ["rule by-ctl never began: it waited for a leader"]
+    assert judge(tmp_path, requires_acts=True, rules_unmet=unmet).valid is Valid.YES
+
+
+def test_an_exception_in_a_hook_makes_a_run_unknown(tmp_path):
+    results = judge(tmp_path, hooks_failed={"mine": "done(): KeyError: 3"})
+    assert get_causes(results) == ["rule mine raised in done(): KeyError: 3"]
+
+
+def test_the_summary_leaves_out_the_rules_of_the_set_up(tmp_path):
+    rules = dict.fromkeys(("first-leader", "mine"), ACTED)
+    summary = render(judge(tmp_path, rules=rules, rule_owners={"first-leader": "setup"}))
+    assert "mine: matched" in summary
+    assert "first-leader" not in summary

@@ -15,9 +15,10 @@ class FakeMonitor:
         self.lines = {}
         self.owners = {}
         self.counts = {}
-        self.counters = {"links": {"n1->n2": 1, "n1->n3": 1}, "library": "", "fault_links": {}}
+        self.counters = {"links": {"n1->n2": 1, "n1->n3": 1}, "library": "", "fault_links": {}, "message_rules": []}
         self.held_messages = []
         self.began_ns = None
+        self.is_setting_up = False
         self.was_lifted = threading.Event()
         self.signals = NodeSignals(possible=True, on_act=lambda _act: None)
         self._lifted = {}
@@ -65,6 +66,12 @@ class FakeMonitor:
 
     def windows(self):
         return {}
+
+    def triggers(self):
+        return []
+
+    def switch_set_up(self, *, on):
+        self.is_setting_up = on
 
     def held(self):
         return self.held_messages

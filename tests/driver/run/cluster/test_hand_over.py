@@ -77,6 +77,16 @@ def test_a_rule_is_lifted_for_the_first_leader_only_if_it_hinders_the_transfer(s
     assert list(simulation.monitor.lines) == ["mine"]
 
 
+def test_the_users_rules_are_suspended_only_during_the_transfer_to_the_first_leader(simulation):
+    suspensions = []
+    allow_transfers(simulation, is_refused=lambda: suspensions.append(simulation.monitor.is_setting_up))
+
+    simulation.start(leader="n2", rules=USER_RULES)
+
+    assert suspensions == [True]
+    assert not simulation.monitor.is_setting_up
+
+
 @pytest.mark.parametrize(("leader", "events"), [("n1", []), ("n2", ["n1 paused", "n1 resumed"])])
 def test_without_transfers_the_first_leader_is_elected(simulation, leader, events):
     cluster = simulation.create(leader=leader)

@@ -81,7 +81,7 @@ def test_the_monitor_starts_with_its_rules_and_gets_those_with_triggers_once_it_
     assert (config["rules"], config["codecs"], config["decode"]) == (["n1->n2 drop"], ["mine.py"], decode)
     assert (config["leave_to_kernel"], config["wanted_clients"]) == (True, True)
     assert watched.pid == scripted.child.pid
-    watched.wait_until_ready().add.assert_called_once_with(waiting)
+    watched.wait_until_ready().add_given.assert_called_once_with(waiting)
 
 
 @pytest.mark.parametrize(

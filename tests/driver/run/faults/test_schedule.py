@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftmon.driver.run.faults.registry import catalogue, fault_kind, make_fault, random_faults
-from raftmon.driver.run.faults.schedule import PlannedFault, check_triggers, plan_faults
+from raftmon.driver.run.faults.schedule import PlannedFault, check_triggers, join_faults, plan_faults
 from raftmon.setup.errors import InputError
 
 NODES = ("n1", "n2", "n3")
@@ -202,3 +202,14 @@ def test_a_fault_that_outlasts_the_work_says_that_it_will_be_cut_short():
     )
     assert (long.stop_s, whole.cut_short) == (8, "")
     assert "asked_stop_s" not in long.to_json()
+
+
+def test_repeated_options_add_up(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("more.toml").write_text('[[fault]]\nname = "halves"\nstart = "1s"\nstop = "2s"')
+    assert plan(join_faults(["kill-leader", "none", "bridge"])) == plan("kill-leader,bridge")
+    assert join_faults(["none", "none"]) == "none"
+
+    planned = plan(join_faults(["random", "more.toml", "kill-n1@3s..4s"]))
+    assert [fault.name for fault in planned if fault.is_named] == ["halves", "kill-n1"]
+    assert [fault for fault in planned if not fault.is_named] == plan("random")
