@@ -22,11 +22,11 @@ from raftmon.monitor.bottleneck import get_bottleneck
 from tests.bench.runs import Account, Outcome, format_share, run_as
 
 _LOSS = ("--link-loss", "0.001%")
-_BY_KEY = ("--rule", "MsgApp key = absent drop")
+_BY_KEY = ("--rule", "MsgApp key = absent drop optional")
 NO_RULE = "none"
 RULES = {
     NO_RULE: (),
-    "`MsgTimeoutNow drop`": ("--rule", "MsgTimeoutNow drop"),
+    "`MsgTimeoutNow drop`": ("--rule", "MsgTimeoutNow drop optional"),
     "`packet(view)`": ("--rules", "packet.py"),
     "`--link-loss 0.001%`": _LOSS,
     "`MsgApp key = absent drop`": _BY_KEY,

@@ -58,7 +58,7 @@ def test_a_fault_keeps_its_rule_apart_from_a_users_rule_of_the_same_name(own_run
     assert counters["rules"]["dead-n3-2"]["hits"] > 0
     assert "dead-n3" not in counters["rule_owners"]
     assert counters["rule_owners"]["dead-n3-2"] == "fault"
-    assert any("rule dead-n3 matched nothing" in warning for warning in own_run.results()["warnings"])
+    assert "rule dead-n3 matched nothing" in own_run.results()["checkers"]["experiment"]["text"]
 
 
 def test_the_records_have_the_fields_of_a_real_monitor_json(own_run):
@@ -82,7 +82,7 @@ def judge_with_names(folder, names):
         "verdicts": {checker: row["valid"] for checker, row in results["checkers"].items()},
         "lifted": f"{names[0]}0" in results["lifted_rules"],
         "raised": [f"rule {name} raised" in json.dumps(experiment) for name in names],
-        "warned": [f"rule {name}1 matched nothing" in str(results["warnings"]) for name in names],
+        "unmet": [f"rule {name}1 matched nothing" in json.dumps(experiment) for name in names],
         "in the summary": [f"{name}1" in summary for name in names],
     }
 
@@ -96,7 +96,7 @@ def test_a_users_rule_is_judged_alike_under_each_of_raftmons_names(own_run, tmp_
     neutral = judge_with_names(tmp_path / "neutral", neutral_names)
     assert neutral["status"] == 2
     assert neutral["lifted"]
-    assert all(neutral["warned"])
+    assert all(neutral["unmet"])
     assert any(neutral["raised"])
     assert judge_with_names(tmp_path / "taken", names) == neutral
 

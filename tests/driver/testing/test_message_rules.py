@@ -35,12 +35,12 @@ def _stand(cluster, monitor, target):
 
 
 # A forged election has no pre-vote. The target asks for one only if its timer ends before another node leads.
-@pytest.mark.filterwarnings("ignore:rule .* matched nothing.*MsgPreVoteResp drop")
 def test_a_node_whose_votes_are_lost_wins_no_election_and_loses_no_stream(cluster, monitor):
     target = cluster.followers()[0]
     eventually(lambda: _opened(cluster) >= 12, "every stream open")
     opened = _opened(cluster)
-    with monitor.rule(f"*->{target} MsgVoteResp drop") as votes, monitor.rule(f"*->{target} MsgPreVoteResp drop"):
+    pre_votes = f"*->{target} MsgPreVoteResp drop optional"
+    with monitor.rule(f"*->{target} MsgVoteResp drop") as votes, monitor.rule(pre_votes):
         for number in range(5):
             lost = _hits(monitor, votes)
             _stand(cluster, monitor, target)

@@ -29,7 +29,6 @@ def recorded(cluster, sql, *values):
     return eventually(ask, sql, 10.0)
 
 
-@pytest.mark.filterwarnings("ignore:rule r. matched nothing")  # it is only added, and need not act
 def test_messages_come_again_and_rules_know_roles_and_nodes(cluster, monitor):
     leader = cluster.leader()
     first, second = cluster.others(leader)
@@ -53,7 +52,7 @@ def test_messages_come_again_and_rules_know_roles_and_nodes(cluster, monitor):
         eventually(lambda: monitor.stats()["messages"]["sent"] >= before + 2, "two messages released")
 
     # A rule about a role is in force for the node that has it.
-    with monitor.rule("leader->follower MsgApp delay 1ms") as rule:
+    with monitor.rule("leader->follower MsgApp delay 1ms optional") as rule:
         (shown,) = [one for one in monitor.rules() if one["name"] == rule]
         assert shown["match"] == f"{leader}->{','.join(sorted((first, second)))} and MsgApp"
 

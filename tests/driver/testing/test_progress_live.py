@@ -28,11 +28,10 @@ def keep_after_heal(raft, monkeypatch, *allowed):
     monkeypatch.setattr(raft, "remove_rules", lambda: raft.only(*allowed))
 
 
-@pytest.mark.filterwarnings("ignore:rule r. matched nothing")  # it is only added, and need not act
 def test_the_heal_ends_every_fault_but_the_loss_of_the_leader(raft):
     leader, paused, killed = raft.nodes
     term = raft.term
-    raft.hold("MsgVote")
+    raft.intercept("MsgVote", "hold optional")
     raft.only()
     raft.cluster.isolate(paused)
     raft.cluster.pause(paused)
@@ -102,11 +101,10 @@ def test_silence_is_unknown(raft, monkeypatch):
 
 
 @pytest.mark.filterwarnings("ignore:the fault cut showed no effect")
-@pytest.mark.filterwarnings("ignore:rule r. matched nothing")  # it is only added, and need not act
 def test_the_oracle_counts_only_with_an_undisturbed_majority(cluster, monitor):
     progress = LoadProgress(cluster)
     assert progress.watch().period.nodes == {"n1", "n2", "n3"}
-    with monitor.rule("n1->n2 delay 1ms"):
+    with monitor.rule("n1->n2 delay 1ms optional"):
         assert progress.watch() is None
 
     cuts = {"cut(links=n1<->n2+n1<->n3)": {"n2", "n3"}, "cut(links=n1<->n2)": None}
@@ -118,7 +116,6 @@ def test_the_oracle_counts_only_with_an_undisturbed_majority(cluster, monitor):
     progress.close()
 
 
-@pytest.mark.filterwarnings("ignore:rule r. matched nothing")
 @pytest.mark.cluster(spares=1)
 def test_a_rule_that_is_over_and_a_new_voter_end_the_oracles_period(cluster, monitor, monkeypatch):
     monkeypatch.setattr(watch_module, "find_stall", lambda *_: "stuck")
@@ -126,7 +123,7 @@ def test_a_rule_that_is_over_and_a_new_voter_end_the_oracles_period(cluster, mon
         watch = progress.watch()
         with pytest.raises(RuleBroken, match="stuck"):
             watch.check()
-        with monitor.rule("n1->n2 delay 1ms"):
+        with monitor.rule("n1->n2 delay 1ms optional"):
             cluster.client("n1").write("x", 1)
         eventually(lambda: cluster.inner.folder.read_log().select(RuleRemoved), "the end of the rule in the log")
         watch.check()

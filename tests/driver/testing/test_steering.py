@@ -59,7 +59,6 @@ def test_a_held_acknowledgement_commits_a_write_when_it_is_released(raft: TestRa
     assert not raft.has_applied(third, write.key)
 
 
-@pytest.mark.filterwarnings("ignore:rule r. matched nothing")  # it is only added, and need not act
 def test_failures_name_their_cause(raft: TestRaft) -> None:
     append = raft.expect("MsgApp entries > 0", after=0)
     raft.patience_s = 0.1
@@ -72,7 +71,7 @@ def test_failures_name_their_cause(raft: TestRaft) -> None:
         raft.expect("n9->n1 MsgVote")
     with pytest.raises(RuleBroken, match=f"wrong\n#{append.id} "):
         raft.broken("wrong", append)
-    raft.hold("MsgSnap")  # the refused condition has left nothing behind
+    raft.intercept("MsgSnap", "hold optional")  # the refused condition has left nothing behind
 
 
 def test_only_a_raft_whose_messages_can_be_dropped_is_steered() -> None:

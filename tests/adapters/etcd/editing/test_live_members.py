@@ -78,11 +78,10 @@ def test_one_member_stores_rewritten_keys_and_values(cluster, monitor) -> None:
 
 
 @pytest.mark.cluster(snapshot_count=500, election_ms=3000)
-@pytest.mark.filterwarnings("ignore:rule r. matched nothing")  # it is only added, and need not act
 def test_streams_that_the_kernel_forwarded_obey_later_rules(cluster, monitor) -> None:
     behind = cluster.followers()[0]
     leader, follower = connect(cluster, cluster.leader()), connect(cluster, behind)
-    monitor.add("MsgVote delay 1ms")
+    monitor.add("MsgVote delay 1ms optional")
     leader.put_many("unread", "x" * 100_000, 20, at_once=1)
     assert follower.get("unread")
 
