@@ -53,12 +53,11 @@ class PlainWrites:
 
     def watch(self, client: Client, node: str) -> bool:
         """Let a client report its changes. It keeps its class. Return False if it has slots, which prevent that."""
-        try:
-            for name in (*_REGISTER_METHODS, *_OTHER_METHODS, "transact"):
-                if callable(method := getattr(client, name, None)):
-                    setattr(client, name, self._wrap(method, name, node))
-        except AttributeError:
+        if not hasattr(client, "__dict__"):
             return False
+        for name in (*_REGISTER_METHODS, *_OTHER_METHODS, "transact"):
+            if callable(method := getattr(client, name, None)):
+                vars(client)[name] = self._wrap(method, name, node)
         return True
 
     def _wrap(self, method: Callable[..., Any], name: str, node: str) -> Callable[..., Any]:

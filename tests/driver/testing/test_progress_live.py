@@ -7,6 +7,7 @@ import contextlib
 import pytest
 
 from raftmon.adapters.raft_traits import with_early_snapshots
+from raftmon.driver.testing import load as load_module
 from raftmon.driver.testing.outcomes import BadVerdict, Ending
 from raftmon.driver.testing.scripts.raft.test_awkward_states import BROKEN_SNAPSHOTS
 from raftmon.driver.testing.scripts.raft.transfers import allow_snapshot, miss_writes
@@ -121,6 +122,7 @@ def test_a_rule_that_is_over_and_a_new_voter_end_the_oracles_period(cluster, mon
     monkeypatch.setattr(watch_module, "find_stall", lambda *_: "stuck")
     with contextlib.closing(LoadProgress(cluster)) as progress:
         watch = progress.watch()
+        eventually(cluster.messages, "a recorded message")
         with pytest.raises(RuleBroken, match="stuck"):
             watch.check()
         with monitor.rule("n1->n2 delay 1ms optional"):
@@ -147,3 +149,16 @@ def test_a_follower_that_gets_no_entries_after_the_load_is_stuck(cluster, monito
                 progress.check_ended()
 
         progress.check_ended()  # it waits until the follower has the entry
+
+
+@pytest.mark.parametrize("fault", ["kill-leader", "pause-leader", "full-partition"])
+def test_a_users_test_under_load_fails_if_the_oracle_finds_a_stall_during_its_fault(
+    cluster, clients, monkeypatch, fault
+):
+    with load_module.under_load(cluster, clients) as load:
+        with load.fault(fault):
+            load.await_writes()
+        with monkeypatch.context() as patch:
+            patch.setattr(watch_module, "find_stall", lambda *_: "stuck")
+            with pytest.raises(RuleBroken, match="stuck"):
+                load.check_progress()
