@@ -43,7 +43,8 @@ def _run_tests(variant: ServerVariant, folder: Path) -> tuple[Trial, dict[str, s
 def test_a_legal_variant_keeps_the_rules(name: str, tmp_path: Path) -> None:
     trial, lines = _run_tests(LEGAL[name], tmp_path)
 
-    assert trial.detection is Detection.PASSED, trial.output
+    applies = not set(LEGAL[name].tests) <= set(_NOT_APPLICABLE)
+    assert trial.detection is (Detection.PASSED if applies else Detection.UNDECIDED), trial.output
     for test in LEGAL[name].tests:
         assert lines[test].startswith("not applicable" if test in _NOT_APPLICABLE else "kept"), trial.output
 
