@@ -224,7 +224,10 @@ def test_a_rule_on_the_page_acts_on_real_traffic(rule, cluster, monitor, tmp_pat
 
     def find_acting_rule():
         next(steps)
-        counters = monitor.stats()["rules"]  # a trigger's rule gets its name when it fires
+        stats = monitor.stats()
+        if stats["node_acts"]:  # a trigger kills or pauses without a rule
+            return {"hits": len(stats["node_acts"])}
+        counters = stats["rules"]  # a trigger's rule gets its name when it fires
         added = [counters[name] for name in counters.keys() - earlier if not name.startswith("election")]
         return next((counts for counts in added if counts["hits"]), None)
 
