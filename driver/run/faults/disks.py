@@ -22,7 +22,7 @@ from raftmon.adapters.capabilities import WriteAheadLog
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.cluster.first_act import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, select
-from raftmon.driver.run.faults.nodes import KillFault, NodeFault, Restart, kill_node
+from raftmon.driver.run.faults.nodes import KillFault, NodeFault, Restart
 from raftmon.setup.binaries.libfuse import provide_libfuse
 from raftmon.setup.disks.disk import DiskBehaviour, why_not
 from raftmon.setup.disks.pages import CutShare
@@ -235,7 +235,7 @@ class DamagedFile(OnNodes):
         if node not in target.alive():
             raise Unavailable(f"{node} is dead already")
         self._node = node
-        kill_node(target, node, host=self._kills_host)
+        target.kill(node, host=self._kills_host)
 
         path, end = self._choose_file(target, node)
         is_log = self._file_pattern is None

@@ -23,7 +23,6 @@ from raftmon.driver.run.cluster.members import ASK_S, VOTER, node_of_member, rea
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host
-from raftmon.setup.util.eventlog import EventLog
 from raftmon.setup.util.events import MemberChanged
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.numeric_order import sort_numerically
@@ -281,8 +280,7 @@ class MemberChanges:
         )
         self._roles[change.node] = change.role
         time_ns = note_act(max(requests_ns, default=None))  # the earlier ones had no effect
-        if isinstance(log := getattr(self._target, "log", None), EventLog):  # a user's stand-in for a cluster has none
-            log.record(replace(change, time_ns=time_ns))
+        self._target.log.record(replace(change, time_ns=time_ns))
 
 
 def _retry(ask: Callable[[], Any], limit_s: float, why: str, happened: Callable[[], bool] = lambda: False) -> Any:

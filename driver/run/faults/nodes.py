@@ -56,14 +56,6 @@ def _receipt_of_nodes(nodes: Sequence[str], verb: str, running: Sequence[str], e
     return Receipt("confirmed", f"{', '.join(nodes)} {effect} until the heal")
 
 
-def kill_node(target: Target, node: str, *, host: bool | None) -> None:
-    """Call ``Target.kill``. A user's stand-in for the target need not know its option ``host``."""
-    if host is None:
-        target.kill(node)
-    else:
-        target.kill(node, host=host)
-
-
 class KillFault(NodeFault):
     """Kills nodes with SIGKILL. They restart on their own data when the fault ends.
 
@@ -92,7 +84,7 @@ class KillFault(NodeFault):
         return self._describe_effect(self._affected, f"{self.verb} ")
 
     def _end(self, target: Target, node: str) -> None:
-        kill_node(target, node, host=self._kills_host)
+        target.kill(node, host=self._kills_host)
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if the nodes have no processes."""

@@ -40,7 +40,7 @@ def test_a_step_is_confirmed_only_if_it_acted(target, monkeypatch, word, method,
     injector = FaultInjector(target)
     assert injector.inject(word, "n1").verdict == "confirmed"
 
-    monkeypatch.setattr(target, method, lambda *_arguments: None)
+    monkeypatch.setattr(target, method, lambda *_arguments, **_options: None)
     assert injector.inject(word, "n2").verdict == "mismatch"
     assert (target.log[-1]["step"], target.log[-1]["receipt"]) == (f"{word} n2", "mismatch")
 
