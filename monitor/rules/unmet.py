@@ -46,13 +46,13 @@ class RuleLedger:
         tallies: Tallies,
         waiting: Mapping[str, str],
         link_packets: Mapping[Link, int],
-        replayed: Collection[str],
+        effective: Collection[str],
         now_ns: int,
     ) -> dict[str, str]:
         """Return by name a clause that follows "rule NAME", for each rule that has met nothing so far.
 
-        ``waiting`` has the event for which each rule waits that is not in force. ``replayed`` names the rules that have
-        delivered a message again.
+        ``waiting`` has the event for which each rule waits that is not in force. ``effective`` names the rules that have
+        replayed a message or signalled a node, which a hook can do without any match.
         """
         unmet = {
             name: f"never began: it waited for {event}"
@@ -61,13 +61,21 @@ class RuleLedger:
         }
         for tally in tallies:
             rule = tally.rule
-            if rule.owner is not RuleOwner.USER or rule.optional:
+            if rule.owner is not RuleOwner.USER or rule.optional or rule.name in effective:
                 continue
-            if isinstance(rule.action, Replay) and tally.sums()["hits"] and rule.name not in replayed:
+            if isinstance(rule.action, Replay) and tally.sums()["hits"]:
                 unmet[rule.name] = "replayed nothing: its trigger did not fire after a match"
             elif clause := _describe_unmet(tally, tallies.clock, link_packets, now_ns):
                 unmet.setdefault(rule.name, clause)
-        return unmet
+
+        # ``packet`` and ``message`` of one file or class are one rule to their author.
+        scripted = (tally for tally in tallies if not tally.rule.action.parsable)
+        called = {_strip_hook(tally.name) for tally in scripted if tally.sums()["packets"] or tally.name in effective}
+        return {name: clause for name, clause in unmet.items() if _strip_hook(name) not in called}
+
+
+def _strip_hook(name: str) -> str:
+    return name.removesuffix(".message")
 
 
 def _describe_unmet(tally: RuleCounters, clock: RunClock, link_packets: Mapping[Link, int], now_ns: int) -> str:

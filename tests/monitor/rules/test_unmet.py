@@ -7,6 +7,7 @@ from raftmon.monitor.raft.message import MessageHead
 from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import parse_rule, rule_from_item, rule_to_item, ruleset_from_items, write_rule
+from raftmon.monitor.rules.rule import RuleSet, Tallies
 from raftmon.monitor.rules.scripts import Scripts
 from raftmon.monitor.rules.unmet import RuleLedger
 from raftmon.setup.topology import Link
@@ -74,6 +75,21 @@ def test_a_class_is_optional_like_its_file_unless_it_says_otherwise(tmp_path):
         "class Needed:\n    optional = False\n    def packet(self, view): pass\n"
     )
     assert {rule.name: rule.optional for rule in Scripts([path]).rules()} == {"mine.Guard": True, "mine.Needed": False}
+
+
+def test_a_file_has_met_something_if_one_of_its_functions_was_called_or_it_killed_a_node(tmp_path):
+    path = tmp_path / "mine.py"
+    path.write_text("def packet(view): pass\ndef message(view): pass\n")
+    tallies = Tallies()
+    tallies.load(RuleSet(Scripts([path]).rules()), 0)
+
+    def list_unmet(*effective):
+        return list(RuleLedger().find_unmet(tallies, {}, {BUSY: 1}, effective, SECOND))
+
+    assert list_unmet() == ["mine", "mine.message"]
+    assert list_unmet("mine") == []
+    tallies["mine.message"].packets += 1
+    assert list_unmet() == []
 
 
 def test_the_exception_of_a_hook_ends_a_replay():
