@@ -48,9 +48,11 @@ def test_rules_from_the_start_are_lifted_for_a_recovery_and_come_back(cluster, c
 
 
 @pytest.mark.extended
-@pytest.mark.cluster(rule=["mine: MsgTimeoutNow drop"])
+@pytest.mark.cluster(rule=["mine: MsgTimeoutNow drop optional"])
 def test_a_rule_does_not_keep_the_first_leader_from_taking_over(cluster, monitor):
     follower = cluster.followers()[0]
     cluster.inner._make_first_leader(follower)
+    cluster.inner.start_guard.restore()
     assert cluster.leader() == follower
+    assert monitor.stats()["rules"]["mine"]["packets"] == 0
     assert names_in_force(monitor) == ["mine"]

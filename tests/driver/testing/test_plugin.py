@@ -30,7 +30,7 @@ def test_a_write_survives_the_leader(cluster):
     assert cluster.client(rest[0]).read("x") == 1
 
 def test_clients_and_a_rule(cluster, monitor, clients, history):
-    with monitor.rule("n1<->n2 delay 5ms"), clients.working(at_least=20) as work:
+    with monitor.rule("n1<->* delay 5ms"), clients.working(at_least=20) as work:
         pass
     assert work.stats.ok >= 20
     history.assert_valid()
@@ -75,13 +75,13 @@ pytestmark = pytest.mark.cluster(shared=True)
 folders = []
 
 def test_that_passes_and_leaves_a_rule(cluster, monitor):
-    monitor.add("kept: n1->n2 delay 1ms")
+    monitor.add("kept: n1->n2 delay 1ms optional")
     folders.append(cluster.folder)
 
 def test_that_fails_without_a_fault(cluster, monitor):
     with cluster.pause("follower"), monitor.rule("n1->n3 delay 1ms"):
         monitor.heal()
-        monitor.add("kept: n1->n2 delay 1ms")
+        monitor.add("kept: n1->n2 delay 1ms optional")
         raise KeyError("planted")
 
 def test_that_fails_with_a_dead_node(cluster, monitor):

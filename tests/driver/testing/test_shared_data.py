@@ -17,7 +17,7 @@ def test_write(cluster):
 
 @pytest.mark.xfail(strict=True, raises=AssertionError)
 def test_a_bug_that_is_known(cluster, monitor):
-    monitor.add("slow: n1->n2 delay 1ms")
+    monitor.add("slow: n1->n2 delay 1ms optional")
     assert cluster.client("n1").read("a") == 2
 
 

@@ -114,7 +114,7 @@ def test_every_action_is_seen_in_the_followers_answers(cluster, monitor, system)
     where = f"{link} MsgHeartbeat{group}"
     print(f"\n{system}:")
 
-    with monitor.rule(f"{link} MsgSnap accept"):  # the link's streams are followed from here on
+    with monitor.rule(f"{link} MsgSnap accept optional"):  # the link's streams are followed from here on
         beats.change(0, "accept")
         with monitor.rule(f"{where} delay {DELAY_MS}ms"):
             lags = eventually(lambda: (found := beats.lags_ms("delay"))[2:] and found, "three delayed answers", 20.0)

@@ -32,9 +32,9 @@ def test_a_node_whose_votes_are_lost_wins_none_of_five_elections(cluster, monito
     leader = cluster.leader(60.0)
     loser, other = cluster.others(leader)
     since_ns = time.monotonic_ns()
-    rules = [monitor.add(f"*->{loser} {kind} drop") for kind in ("MsgVoteResp", "MsgPreVoteResp")]
+    rules = [monitor.add(f"*->{loser} {kind} drop optional") for kind in ("MsgVoteResp", "MsgPreVoteResp")]
     # The other one must not win instead: nobody hears that it stands.
-    rules += [monitor.add(f"{other}->{loser} {kind} drop") for kind in ("MsgVote", "MsgPreVote")]
+    rules += [monitor.add(f"{other}->{loser} {kind} drop optional") for kind in ("MsgVote", "MsgPreVote")]
     cluster.pause(leader)
 
     def elections():

@@ -27,6 +27,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import WorkloadBegan
 from tests.tools.soak_verdicts.checks.base import Mistake
 from tests.tools.soak_verdicts.checks.incidents import measure_unexplained_s
+from tests.tools.soak_verdicts.checks.verdict import has_only_unmet_faults
 from tests.tools.soak_verdicts.commands import call_in_fork, call_program
 from tests.tools.soak_verdicts.execution import find_folder, run_to_end
 from tests.tools.soak_verdicts.plans import Effect, Injection, Plan
@@ -314,5 +315,6 @@ def try_comparison(raftmon: Sequence[str] | None, seed: int, store: Path, *, kee
     if not failures and not keep:
         shutil.rmtree(store)
     times_s = measure_unexplained_s([each for run in seen.values() for each in run.results["incidents"]])
-    verdict = next((run.results["valid"] for run in seen.values()), "none")
+    verdicts = ("untested" if has_only_unmet_faults(run.results) else run.results["valid"] for run in seen.values())
+    verdict = next(verdicts, "none")
     return Trial(seed, verdict, failures, round(time.monotonic() - began_s, 1), *times_s)

@@ -241,7 +241,9 @@ class Plan:
             if rule.function:
                 arguments += ["--rules", str(folder / f"{rule.name}.py")]
             else:
-                arguments += ["--rule", f'"{rule.name}": {rule.text} {rule.window}'.strip()]
+                # A drawn rule may name a kind of message, or a link, that the run does not use.
+                words = (f'"{rule.name}":', rule.text, rule.window, "optional")
+                arguments += ["--rule", " ".join(filter(None, words))]
         return arguments
 
 

@@ -15,7 +15,7 @@ from tests.tools.soak_verdicts.checks.headline import check_headline
 from tests.tools.soak_verdicts.checks.incidents import check_incidents, measure_unexplained_s
 from tests.tools.soak_verdicts.checks.periods import check_periods
 from tests.tools.soak_verdicts.checks.silence import check_silence
-from tests.tools.soak_verdicts.checks.verdict import check_ending, check_verdict
+from tests.tools.soak_verdicts.checks.verdict import check_ending, check_verdict, has_only_unmet_faults
 from tests.tools.soak_verdicts.evidence import gather_evidence
 from tests.tools.soak_verdicts.execution import execute, find_folder, read_observations
 from tests.tools.soak_verdicts.outputs import Outputs
@@ -77,6 +77,6 @@ def try_plan(
     if not failures and not keep:
         shutil.rmtree(store)
     times_s = measure_unexplained_s(outputs.results.get("incidents") or [])
-    return Trial(
-        plan.seed, outputs.results.get("valid", "none"), failures, round(time.monotonic() - began_s, 1), *times_s
-    )
+    # The share of unknown runs measures raftmon and the machine, and not how well the faults were drawn.
+    verdict = "untested" if has_only_unmet_faults(outputs.results) else outputs.results.get("valid", "none")
+    return Trial(plan.seed, verdict, failures, round(time.monotonic() - began_s, 1), *times_s)

@@ -30,6 +30,7 @@ from pathlib import Path
 from raftmon.rules import delay, drop, duplicate, loss, reject
 
 match = {match!r}
+optional = True
 first_call_ns = None
 acted_ns = []
 

@@ -7,11 +7,14 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from tests.tools.soak_verdicts.checks.base import Mistake
-from tests.tools.soak_verdicts.evidence import Evidence
+from tests.tools.soak_verdicts.evidence import Evidence, Period
 from tests.tools.soak_verdicts.outputs import Outputs, unwrap
 from tests.tools.soak_verdicts.plans import Effect, Plan
 
 _FINAL_READS_S = 15
+_RECOVERY_TIMEOUTS = 4
+_SELECTIVE = Effect.MESSAGES | Effect.DISK | Effect.CPU | Effect.MAINTENANCE
+"""Of the faults that act only on one kind of message or call, above a share of the CPU, or after an interval."""
 _HARMLESS = Effect.SHUFFLE | Effect.CLIENTS
 
 
@@ -73,7 +76,40 @@ def _is_true_reason(checker: str, evidence: Evidence, results: dict[str, Any]) -
         return checker == evidence.plan.workload and bool(evidence.acts) and silent_s >= evidence.plan.duration_s / 2
 
     failed = [fault for fault in results["faults"] if fault["error"] or _lacked_effect(fault)]
-    return bool(failed) and all(_was_hindered(fault, evidence) for fault in failed)
+    unmet = [fault for fault in results["faults"] if _is_unmet(fault)]
+    return (
+        bool(failed or unmet)
+        and all(_was_hindered(fault, evidence) for fault in failed)
+        and all(_may_be_unmet(fault, evidence) for fault in unmet)
+    )
+
+
+def has_only_unmet_faults(results: dict[str, Any]) -> bool:
+    """Whether a run is unknown only because drawn faults never began or met nothing, which is the generator's doing."""
+    undecided = {name for name, row in results.get("checkers", {}).items() if row["valid"] == "unknown"}
+    if undecided - {"availability"} != {"experiment"} or results["valid"] != "unknown" or results["reasons"]:
+        return False
+    causes = results["checkers"]["experiment"]["details"]["causes"]
+    names = {fault["name"] for fault in results["faults"] if _is_unmet(fault)}
+    return all(cause.startswith(tuple(f"the fault {name} " for name in names)) for cause in causes) and not any(
+        fault["error"] or _lacked_effect(fault) for fault in results["faults"]
+    )
+
+
+def _is_unmet(fault: dict[str, Any]) -> bool:
+    return bool(fault["unavailable"] or fault.get("met_nothing"))
+
+
+def _may_be_unmet(fault: dict[str, Any], evidence: Evidence) -> bool:
+    """Whether a fault waits for something that need not come, or another fault or a rule may have taken its target."""
+    effects = [each.effect for each in evidence.plan.faults if each.name == fault["name"]]
+    if fault.get("met_nothing") and any(effect & _SELECTIVE for effect in effects):
+        return True
+    start_s, stop_s = fault["planned_s"]
+    others = (act for act in evidence.acts if act.name != fault["name"] and act.effect & ~_HARMLESS)
+    return any(
+        act.period.overlaps(Period(start_s, stop_s), _RECOVERY_TIMEOUTS * evidence.plan.election_s) for act in others
+    )
 
 
 def _lacked_effect(fault: dict[str, Any]) -> bool:
