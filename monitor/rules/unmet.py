@@ -51,8 +51,8 @@ class RuleLedger:
     ) -> dict[str, str]:
         """Return by name a clause that follows "rule NAME", for each rule that has met nothing so far.
 
-        ``waiting`` has the event for which each rule waits that is not in force. ``effective`` names the rules that have
-        replayed a message or signalled a node, which a hook can do without any match.
+        ``waiting`` has the event for which each rule waits that is not in force. ``effective`` names the rules that
+        have replayed a message or signalled a node, which a hook can do without any match.
         """
         unmet = {
             name: f"never began: it waited for {event}"
