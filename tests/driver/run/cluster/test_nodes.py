@@ -49,6 +49,16 @@ def test_a_kill_that_does_not_choose_is_that_of_the_run(simulation, host, peers)
     assert cluster.folder.read_log().downtimes[-1].cause.peers == peers
 
 
+def test_a_node_stands_still_from_the_beginning_of_its_kill(simulation, monkeypatch):
+    cluster = simulation.start()
+    steps = []
+    monkeypatch.setattr(cluster.node_processes["n2"], "freeze", lambda: steps.append("freeze"))
+    monkeypatch.setattr(cluster.lives, "kill", steps.append)
+
+    cluster.kill("n2")
+    assert steps == ["freeze", "n2"]
+
+
 def test_only_running_members_count_as_restarted(simulation):
     cluster = simulation.start()
 
