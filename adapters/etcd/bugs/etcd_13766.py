@@ -12,6 +12,7 @@ SCENARIO = Scenario(
     control=("etcd@3.5.16",),
     options={"snapshot_count": 100, "server_flags": ["--backend-batch-interval=1ms"]},
     alone=True,
+    peers="silence",  # with resets, 64 kills did not show the bug
     newest_tried="3.5.16",
     promise="All operations on keys take effect in one total order, given by the store's revision.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#strict-serializability",
