@@ -36,8 +36,9 @@ def test_failover(cluster, clients):
 
 
 def test_long_kill(cluster, clients):
-    with cluster.kill("follower"):
-        clients.work(3, rate=30)
+    with clients.working(rate=30) as work, cluster.kill("follower"):
+        before = work.so_far().ok
+        eventually(lambda: work.so_far().ok > before + 40, "operations without the follower", 20)
 
 
 def test_restart_of_all(cluster, clients):
