@@ -71,14 +71,13 @@ def test_the_last_line_sums_up_several_ways(monkeypatch, capsys):
     assert capsys.readouterr().out == "api\n"
 
 
-def test_json_has_the_fields_of_orders_and_the_others_by_name(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_json_has_each_search_by_name(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     status = {"api": EXIT_UNKNOWN, "orders": EXIT_INVALID, "faults": EXIT_VALID}
     reports = {way: SearchReport({"found": [{"sentence": way}]}, one, lambda: None) for way, one in status.items()}
     monkeypatch.setattr(search, "_SEARCHES", {way: lambda _, one=one: one for way, one in reports.items()})
     assert main(["search", "--json"]) == EXIT_INVALID
     assert json.loads(capsys.readouterr().out) == {
+        "orders": {"found": [{"sentence": "orders"}]},
         "found": [{"sentence": way, "way": way} for way in ("orders", "api", "faults")],
         "api": {"found": [{"sentence": "api"}]},
         "faults": {"found": [{"sentence": "faults"}]},
