@@ -171,7 +171,7 @@ def test_a_test_without_an_assertion_gets_the_verdict_on_its_run(cases, name: st
 
 
 def test_the_write_of_a_tool_leaves_out_its_key_with_a_warning(cases):
-    assert cases["write_of_a_tool"].startswith("failure: test_theirs.py")  # the test makes warnings errors
+    assert cases["write_of_a_tool"].startswith("failure: not set up: test_theirs.py")  # it makes warnings errors
     assert "RaftmonWarning: the history of 'y' was not checked" in cases["write_of_a_tool"]
 
 
