@@ -81,6 +81,7 @@ def test_every_command_is_in_a_block_of_commands() -> None:
             "python",
             "text",
             "toml",
+            "yaml",
             "json",
             "rules",
         }

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.cluster(attempts=3)
 
 
 def keep_after_heal(raft, monkeypatch, *allowed):
-    """Imitate a faulty server by a gate that the heal does not open."""
+    """Imitate a faulty server by a gate that the heal does not open. The test then needs ``judge=False``."""
     monkeypatch.setattr(raft, "remove_rules", lambda: raft.only(*allowed))
 
 
@@ -48,6 +48,7 @@ def test_the_heal_ends_every_fault_but_the_loss_of_the_leader(raft):
 
 
 @pytest.mark.extended
+@pytest.mark.cluster(attempts=3, judge=False)
 def test_a_follower_that_gets_only_heartbeats_fails_the_heal(raft, monkeypatch):
     leader, follower, third = raft.nodes
     monkeypatch.setattr(replication, "MOST_BEATS", 8)
@@ -77,7 +78,7 @@ def test_a_slow_snapshot_is_progress(raft, monkeypatch):
 
 
 @pytest.mark.extended
-@pytest.mark.cluster(attempts=3, configure=with_early_snapshots)
+@pytest.mark.cluster(attempts=3, judge=False, configure=with_early_snapshots)
 @pytest.mark.parametrize("state", [BROKEN_SNAPSHOTS[0], BROKEN_SNAPSHOTS[2]], ids=lambda state: state.name)
 def test_a_transfer_that_has_ended_excuses_no_follower(raft, monkeypatch, state):
     leader, follower, third = raft.nodes
@@ -90,6 +91,7 @@ def test_a_transfer_that_has_ended_excuses_no_follower(raft, monkeypatch, state)
 
 
 @pytest.mark.extended
+@pytest.mark.cluster(attempts=3, judge=False)
 def test_silence_is_unknown(raft, monkeypatch):
     monkeypatch.setattr(watch, "start_limit_s", lambda _asked_s: 3.0)
     monkeypatch.setattr(watch, "MOST_ROUNDS", 1)
