@@ -7,8 +7,6 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 
 from raftmon.adapters.raft_traits import traits_of
-from raftmon.driver.analysis.faults import list_faults
-from raftmon.driver.analysis.results.node_failures import list_hindrances
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import list_lasting_rules
 from raftmon.driver.checkers.advice import SAID
@@ -106,6 +104,10 @@ def await_voters(cluster: Cluster, timeout_s: float, say: Callable[[str], None])
     late = [node for node in late if set(cluster.list_reported_roles(node)) <= {VOTER}]
     if not late:
         return {}
+
+    # These load numpy, which would delay the start of every run.
+    from raftmon.driver.analysis.faults import list_faults
+    from raftmon.driver.analysis.results.node_failures import list_hindrances
 
     faults = list_faults({}, cluster.folder.read_log(), cluster.read_counters())
     ends_s = [end_ns / 1e9 for _, end_ns in list_hindrances(faults) if end_ns is not None]
