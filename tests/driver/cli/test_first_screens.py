@@ -34,7 +34,7 @@ def test_the_help_fits_a_screen_and_names_every_command(capsys):
         ),
         (
             {"options": {"serializable": True}, "server_flags": ("--max-wals=7",), "faults": "none"},
-            "etcd 3.5.30 (serializable=true, --max-wals), 3 nodes, 20 s; no faults",
+            "etcd 3.5.30 (serializable=true, --max-wals=7), 3 nodes, 20 s; no faults",
         ),
         ({"system": "memory", "server": None, "workload": "uniform"}, "memory, 20 s, workload uniform; no faults"),
     ],

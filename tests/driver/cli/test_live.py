@@ -85,7 +85,7 @@ def test_exec_on_a_run_that_is_over_says_so(tmp_path: Path):
 
 
 def test_a_rule_that_waits_can_be_given_from_the_start(tmp_path: Path):
-    words = ["--rule", "when term > 0: lost: n1->n2 drop count 1", "--fault", "none"]
+    words = ["--rule", "when term > 0: lost: n1->n2 drop count 1 optional", "--fault", "none"]
     ran = raftmon("run", *words, "--duration", 1, "--rate", 100, "--store", tmp_path)
     assert ran.returncode == 0, ran.stdout + ran.stderr
     (counters,) = (json.loads(path.read_text()) for path in tmp_path.glob("*/*/monitor.json"))

@@ -27,7 +27,7 @@ def test_under_the_same_rule(cluster, monitor):
 
 
 def test_that_fails(cluster, monitor):
-    monitor.add("n1->n3 delay 1ms")
+    monitor.add("n1->n3 delay 1ms optional")
     assert cluster.client("n1").read("a") == 2
 
 
