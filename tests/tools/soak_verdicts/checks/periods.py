@@ -166,7 +166,7 @@ def _list_runs(evidence: Evidence, node: str) -> list[Period]:
 
 def _check_process_ends(evidence: Evidence, timeline: str) -> Iterator[Mistake]:
     """Check that each end of a process was asked for, and that the timeline has it."""
-    ends = re.findall(r"^ *([+-][\d.]+) s +node +(\S+) (?:killed|stopped|died)", timeline, re.MULTILINE)
+    ends = re.findall(r"^ *([+-][\d.]+) s +node +(\S+) (?:killed|stopped|died|ended)", timeline, re.MULTILINE)
     for at, effect in re.findall(r"^ *([+-][\d.]+) s +fault +fault (?:started|healed): (.*)", timeline, re.MULTILINE):
         ends += [(at, node) for node in evidence.lives if re.search(rf"\b{node}\b", effect)]  # instead of its own row
     for node, period in evidence.list_downtimes():
