@@ -50,7 +50,7 @@ class LossyCluster:
         path.mkdir(parents=True, exist_ok=True)
         return path
 
-    def kill(self, node: str) -> None:
+    def kill(self, node: str, *, host: bool | None = None) -> None:
         with self.lock:
             self.down.add(node)
 
