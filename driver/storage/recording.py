@@ -1,0 +1,56 @@
+"""What was recorded about a cluster, as typed records. Every function of the analysis takes a ``Recording``.
+
+A run leaves a folder with a dozen files, and each question about the run needs several of them. The obvious way is that
+each function opens the files that it needs. But then each function must also know how earlier releases wrote those
+files, and what to do if one is missing or damaged. These copies of the same knowledge drift apart, and two commands
+say different things about one run.
+
+So the files have one door. A ``Recording`` reads a file when it is first asked for it, upgrades it in memory to today's
+format, and keeps the record. It is a snapshot: to see what a live run has written since, open a new one.
+"""
+
+from __future__ import annotations
+
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.setup.util.run_log import RunLog
+
+if TYPE_CHECKING:
+    from raftmon.driver.histories.history import History
+
+
+class Recording:
+    """The records of one run. Each is read once."""
+
+    def __init__(self, folder: RunFolder) -> None:
+        self.folder = folder
+
+    @classmethod
+    def open(cls, path: Path) -> Recording:
+        """Return the recording in a run's folder."""
+        return cls(RunFolder(path))
+
+    @cached_property
+    def log(self) -> RunLog:
+        """What the driver did to the nodes, and what they reported."""
+        return self.folder.read_log()
+
+    @cached_property
+    def history(self) -> History:
+        """The clients' operations. Raises InputError if they cannot be read."""
+        from raftmon.driver.histories.readers.formats import read_history  # commands that only list runs need no reader
+
+        return read_history(self.folder.path)
+
+    @cached_property
+    def began_ns(self) -> int | None:
+        """When the clients began (CLOCK_MONOTONIC), or None."""
+        return self.folder.began_ns()
+
+    @cached_property
+    def zero_ns(self) -> int:
+        """The time that all commands show as second 0 (CLOCK_MONOTONIC)."""
+        return self.folder.zero_ns()
