@@ -43,7 +43,7 @@ from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.field_overrides import BESIDE
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
-from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.storage.output_kinds import PAGE, refuse_source
 from raftmon.driver.storage.private_data import has_private_history
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from raftmon.driver.run.clients.plan import ARRIVALS, ClientPlan, connect_timeout_s
-from raftmon.driver.storage.older_runs import read_peers
+from raftmon.driver.storage.older_runs.config import read_peers
 from raftmon.driver.storage.private_data import leave_out_arguments
 from raftmon.driver.storage.run_folder import check_name
 from raftmon.monitor.rules.script_options import parse_rule_options

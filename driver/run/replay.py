@@ -20,7 +20,7 @@ from raftmon.adapters.options import format_system_option
 from raftmon.adapters.registry import SYSTEMS, hide_options
 from raftmon.driver.quantities import plain_number
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.storage.older_runs import upgrade_peers
+from raftmon.driver.storage.older_runs.config import upgrade_peers
 from raftmon.driver.storage.private_data import ARGUMENTS_LEFT_OUT, read_private_commands
 from raftmon.driver.storage.repetition import Repetition, read_repetition
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder

@@ -16,7 +16,7 @@ from raftmon.adapters.registry import with_servers
 from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, LoadedScenario, by_any_name
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentSettings
 from raftmon.driver.scenarios.scenario import Scenario
-from raftmon.driver.storage.older_runs import read_peers
+from raftmon.driver.storage.older_runs.config import read_peers
 from raftmon.driver.storage.run_folder import CONFIG, list_runs
 from raftmon.driver.trials.repeats import Policy, Repeats
 from raftmon.driver.trials.scheduling import side_by_side

@@ -14,7 +14,7 @@ from pathlib import Path
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.log_clock import LogClock, Moment
 from raftmon.driver.storage.log_formats import SECOND_NS, LogLine, parse_line
-from raftmon.driver.storage.older_runs import infer_clock_shifts
+from raftmon.driver.storage.older_runs.events import infer_clock_shifts
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, json_lines
 from raftmon.setup.process.node import MAIN_LOG, START_MARKER
 from raftmon.setup.util.events import ClockShifted, MonitorStarted, NodeDied, NodeStarted

@@ -8,7 +8,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.driver.storage.older_runs import cut_program_quotes
+from raftmon.driver.storage.older_runs.config import cut_program_quotes
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, json_lines, json_object, json_objects
 from raftmon.setup.util.format_versions import PRIVATE_RUN_FORMAT, check_format
 from raftmon.setup.util.secret_rule import Secret, find_secrets

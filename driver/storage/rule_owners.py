@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from raftmon.driver.storage.older_runs import guess_rule_owner
+from raftmon.driver.storage.older_runs.counters import guess_rule_owner
 from raftmon.monitor.stored_counters import RuleOwner
 
 

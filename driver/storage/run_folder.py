@@ -24,7 +24,8 @@ from typing import Any, cast
 import orjson
 import psutil
 
-from raftmon.driver.storage.older_runs import upgrade_event, upgrade_results
+from raftmon.driver.storage.older_runs.events import upgrade_event
+from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.storage.stored_results import StoredResults, TestRow
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.stored_counters import COUNTERS_FILE, StoredCounters

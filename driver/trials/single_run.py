@@ -17,7 +17,7 @@ from typing import Any, Protocol
 import orjson
 
 from raftmon.driver.histories.outages import OUTAGE_MS
-from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
 from raftmon.setup.process.python_child import end_with_parent, how_it_ended, module_command
 

@@ -28,7 +28,7 @@ from rich.table import Table
 
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.storage.damage import DamageGuard
-from raftmon.driver.storage.older_runs import read_peers
+from raftmon.driver.storage.older_runs.config import read_peers
 from raftmon.driver.storage.run_folder import RunFolder, check_name, json_object
 from raftmon.driver.trials.campaign import Workers
 from raftmon.driver.trials.matrix import Cell, Matrix

@@ -16,7 +16,7 @@ SENTENCES = {"sentence", "anomaly", "finding", "blame", "remedy"}
 OTHER_VARIABLES = {"finding", "blame"}
 """As local variables, these are records or sets."""
 MAY_SEARCH = {
-    "driver/storage/older_runs.py": "upgrades the wording of earlier releases",
+    "driver/storage/older_runs/": "upgrades the wording of earlier releases",
     "driver/releases/atlas.py": "removes local paths from any text before it is published",
     "driver/trials/sweep.py": "replaces the characters that XML forbids",
 }
@@ -117,7 +117,7 @@ def test_only_the_records_know_the_names_of_events():
 @pytest.mark.slow
 def test_only_older_runs_are_understood_by_their_sentences():
     places = scan(find_searched_sentences, *SENTENCES)
-    assert [place for place in places if place.partition(":")[0] not in MAY_SEARCH] == [], "add a field instead"
+    assert [place for place in places if not place.startswith(tuple(MAY_SEARCH))] == [], "add a field instead"
 
 
 @pytest.mark.parametrize(

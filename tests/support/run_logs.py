@@ -1,6 +1,6 @@
 """Builds event logs for tests."""
 
-from raftmon.driver.storage.older_runs import upgrade_event
+from raftmon.driver.storage.older_runs.events import upgrade_event
 from raftmon.setup.util.eventlog import EventLog
 from raftmon.setup.util.events import NodeKilled, NodeStarted
 from raftmon.setup.util.run_log import RunLog

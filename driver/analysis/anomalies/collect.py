@@ -41,7 +41,7 @@ from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import written_value
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation
-from raftmon.driver.storage.older_runs import read_sender_and_term
+from raftmon.driver.storage.older_runs.messages import read_sender_and_term
 from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL
 from raftmon.monitor.raft.database.contents import count_messages, count_senders, list_leaders
 from raftmon.monitor.raft.database.query import list_busiest_groups, list_violations_by_time, read_meta

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from raftmon.driver.histories.operation import NEVER, Operation
-from raftmon.driver.storage.older_runs import read_offender
+from raftmon.driver.storage.older_runs.messages import read_offender
 from raftmon.setup.util.events import FaultStarted, Status
 from raftmon.setup.util.run_log import RunLog
 

@@ -8,7 +8,7 @@ from dataclasses import MISSING, dataclass, field, fields
 from typing import Any, NamedTuple, TypedDict
 
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.storage.older_runs import upgrade_exits, upgrade_results
+from raftmon.driver.storage.older_runs.results import upgrade_exits, upgrade_results
 from raftmon.driver.storage.stored_results import CheckerRow, ConnectionWaitRow, ExplanationRow, NoteRow, OutageRow
 from raftmon.monitor.stored_counters import StoredCounters
 

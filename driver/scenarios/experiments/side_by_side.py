@@ -16,7 +16,7 @@ from raftmon.driver.analysis.account.reading import require_raft_of_run
 from raftmon.driver.histories.outages import answer_times
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, TIMERS_OF_2021
-from raftmon.driver.storage.older_runs import FORMER_COMPARED_FAULTS
+from raftmon.driver.storage.older_runs.config import FORMER_COMPARED_FAULTS
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell, Matrix

@@ -6,7 +6,7 @@ import pytest
 
 from raftmon.checkers import History, Operation, Outcome, Result, Valid, check_safely, checkers_for_history
 from raftmon.driver.checkers.advice import SAID, Advice, what_to_do
-from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.older_runs.results import upgrade_results
 
 
 def read_advice(row):

@@ -10,7 +10,7 @@ import pytest
 
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
-from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder, list_runs
 from tests.stored.samples import RELEASES, unpacked
 from tests.support.shared import SHARED

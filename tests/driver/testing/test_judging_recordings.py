@@ -15,7 +15,7 @@ from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.checkers.base import Valid, combine
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.storage.stored_results import TestRow as Row
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.driver.testing.judging import judge_test

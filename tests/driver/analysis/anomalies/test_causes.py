@@ -11,7 +11,8 @@ from raftmon.driver.analysis.anomalies.evidence import NodeRestart, ViolatingMes
 from raftmon.driver.analysis.anomalies.explain import UNKNOWN, explain
 from raftmon.driver.analysis.anomalies.origins import find_origin
 from raftmon.driver.histories.history import History
-from raftmon.driver.storage.older_runs import read_sender_and_term, upgrade_results
+from raftmon.driver.storage.older_runs.messages import read_sender_and_term
+from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import summarize
 from raftmon.setup.util.run_log import RunLog

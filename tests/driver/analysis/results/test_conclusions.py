@@ -13,7 +13,7 @@ from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.histories.outage import Outage
-from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.older_runs.results import upgrade_results
 
 S = 10**9
 CUT = FaultWindow("halves", 2 * S, 5 * S, ("n3",), ("n1->n3", "n2->n3"))

@@ -1,15 +1,10 @@
-"""Upgrades what earlier releases recorded, while it is read. The files stay as they are.
-
-Those releases had many facts only inside their sentences, so this is the one module that searches a stored sentence.
-Its patterns match the released wording, and never follow a change of today's.
-"""
+"""The ``results.json`` of earlier releases."""
 
 from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Mapping
-from itertools import cycle
+from collections.abc import Mapping
 from typing import Any
 
 from raftmon.driver.storage.stored_results import (
@@ -19,14 +14,6 @@ from raftmon.driver.storage.stored_results import (
     StoredResults,
     parse_results,
 )
-from raftmon.monitor.stored_counters import RuleOwner
-from raftmon.setup.util.events import ClockShifted, FaultStarted, NodeKilled, RuleSignalled
-from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers, check_peers
-from raftmon.setup.util.run_log import RunLog
-from raftmon.setup.util.secret_variables import name_program
-
-FORMER_COMPARED_FAULTS = {"leader-recovery": "leader-recovery(peers=resets)"}
-"""The faults of ``raftmon compare`` that its earlier ledgers and runs spell differently."""
 
 _ROUNDING_S = 0.001
 _SENTENCE = re.compile(
@@ -51,36 +38,7 @@ _NOTE_TOPICS = {
 }
 _LEADING_COUNT = re.compile(r"^\d{4,}(?= operations)")
 _NO_VIOLATION = re.compile(r"no Raft invariant violated in [\d,]+ messages; (.*?)(?:(?:; )?never at stake: .*)?")
-_WITNESS = re.compile(r"Msg\w+ (\S+)->\S+ term (\d+)")
-_POWER_CUT = re.compile(r"(?:^|[:;] )(n\d+|[A-Za-z][\w.-]*) lost (?!nothing)(.+?)(?=; |$)")
-_SETUP_RULE = re.compile(r"first-leader(-refused)?|(latency|loss|rate)-\d+")
-_CLOCK_FAULT = re.compile(
-    r"(?:wall|both) clock of .*: (?:back and forth by )?(?P<amount>[+-]\d+(?:\.\d+)?(?:e[+-]\d\d)?)"
-    r"(?:(?P<drift>%)| s(?: every (?P<every>\d+(?:\.\d+)?)(?P<unit>ms|m|h|))?)"
-)
-_UNITS_NS = {"ms": 1e6, "": 1e9, "m": 60e9, "h": 3600e9}
-_MOST_STROBES = 100_000
 _REVISION = re.compile(r"\brevision (\d+)")
-_SAVED_SCENARIO = re.compile(r"Shrunk from |Found by raftmon |Written by raftmon step")
-_RELEASE_WITH_LOUD_RULES = re.compile(r"0\.|1\.[012]\.")
-
-
-def read_peers(stored: Mapping[str, Any]) -> Peers:
-    """Return ``peers`` of a run's configuration or a sweep's matrix. Before it was recorded, kills were silent."""
-    return check_peers("the stored configuration", stored.get("peers", "silence"))
-
-
-def upgrade_peers(config: dict[str, Any], release: object, read_log: Callable[[], RunLog]) -> dict[str, Any]:
-    """Return a run's configuration with ``peers`` if only rules killed in it, in a release whose rules sent resets."""
-    if "peers" in config or not _RELEASE_WITH_LOUD_RULES.match(str(release or "0.")):
-        return config
-    causes = [type(downtime.cause) for downtime in read_log().downtimes]
-    return {**config, "peers": "resets"} if RuleSignalled in causes and NodeKilled not in causes else config
-
-
-def find_scenario_peers(docstring: str) -> Peers:
-    """Return ``peers`` for a scenario that lacks it. A file that raftmon saved without it had silent kills."""
-    return "silence" if _SAVED_SCENARIO.match(docstring) else DEFAULT_PEERS
 
 
 def upgrade_results(content: Mapping[str, Any]) -> StoredResults:
@@ -185,66 +143,3 @@ def _find_notes(results: StoredResults) -> list[NoteRow]:
             topic = next((topic for pattern, topic in _NOTE_TOPICS.items() if re.match(pattern, sentence)), "note")
             notes.append(NoteRow(topic=topic, text=sentence))
     return notes
-
-
-def read_sender_and_term(witness: Mapping[str, Any]) -> tuple[str | None, int]:
-    """Return who sent a message of a violation in ``messages.sqlite``, and its term. (None, 0) if that is unknown."""
-    if witness.get("source") is not None:
-        return witness["source"], witness.get("term", 0)
-    match = _WITNESS.match(witness["sentence"])
-    return (match[1], int(match[2])) if match else (None, 0)
-
-
-def read_offender(violation_sentence: str) -> str:
-    """Return the node that a violation is about, if its messages have no sender. The sentence begins with the node."""
-    return violation_sentence.partition(" ")[0].removesuffix("'s")
-
-
-def read_lost_data(event: Mapping[str, Any]) -> dict[str, str]:
-    """Return what the fault of an event ``fault started`` removed from each node's disk."""
-    if "lost_data" in event:
-        return dict(event["lost_data"])
-    effect = str(event.get("effect", ""))
-    return dict(_POWER_CUT.findall(effect)) if "power cut" in effect else {}
-
-
-def upgrade_event(line: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a line of events.jsonl with the fields that a fault's start has only in its sentence or its name."""
-    if line.get("event") != FaultStarted.NAME:
-        return line
-    lost_data = {} if "lost_data" in line else read_lost_data(line)
-    return {"lost_data": lost_data, "changes_members": "member-" in str(line.get("fault")), **line}
-
-
-def infer_clock_shifts(log: RunLog) -> list[ClockShifted]:
-    """Return what faults did to the wall clocks, for a run that has no such events."""
-    shifts = []
-    for fault in log.faults:
-        match = _CLOCK_FAULT.match(fault.started.effect or fault.started.sentence)
-        if match is None:
-            continue
-        nodes = fault.started.nodes
-        amount = float(match["amount"])
-        offset_ns, rate = (0, amount / 100) if match["drift"] else (round(amount * 1e9), 0.0)
-        starts_ns = [fault.start_ns]
-        if match["every"] and (every_ns := round(float(match["every"]) * _UNITS_NS[match["unit"]])):
-            starts_ns = list(range(fault.start_ns, fault.stop_ns or log.events[-1].time_ns, every_ns)[:_MOST_STROBES])
-        for start_ns, strobe_ns in zip(starts_ns, cycle((offset_ns, 0))):
-            shifts.append(ClockShifted(time_ns=start_ns, nodes=nodes, offset_ns=strobe_ns, rate=rate))
-        if fault.stop_ns is not None:
-            shifts.append(ClockShifted(time_ns=fault.stop_ns, nodes=nodes))
-    return sorted(shifts, key=lambda shift: shift.time_ns)
-
-
-def cut_program_quotes(text: str) -> str:
-    """Return a sentence without a program's arguments, and without its last output, which may repeat them."""
-    if text.startswith("started: "):
-        return f"started: {name_program(text.removeprefix('started: '))}"
-    return text.partition(" (last output: ")[0]
-
-
-def guess_rule_owner(name: str) -> RuleOwner:
-    """Return the owner of a rule in a ``monitor.json`` that has no ``rule_owners``."""
-    if name.startswith(("fault-", "dead-")):
-        return RuleOwner.FAULT
-    return RuleOwner.SETUP if _SETUP_RULE.fullmatch(name) else RuleOwner.USER

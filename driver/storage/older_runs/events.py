@@ -1,0 +1,55 @@
+"""The ``events.jsonl`` of earlier releases."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from itertools import cycle
+from typing import Any
+
+from raftmon.setup.util.events import ClockShifted, FaultStarted
+from raftmon.setup.util.run_log import RunLog
+
+_POWER_CUT = re.compile(r"(?:^|[:;] )(n\d+|[A-Za-z][\w.-]*) lost (?!nothing)(.+?)(?=; |$)")
+_CLOCK_FAULT = re.compile(
+    r"(?:wall|both) clock of .*: (?:back and forth by )?(?P<amount>[+-]\d+(?:\.\d+)?(?:e[+-]\d\d)?)"
+    r"(?:(?P<drift>%)| s(?: every (?P<every>\d+(?:\.\d+)?)(?P<unit>ms|m|h|))?)"
+)
+_UNITS_NS = {"ms": 1e6, "": 1e9, "m": 60e9, "h": 3600e9}
+_MOST_STROBES = 100_000
+
+
+def read_lost_data(event: Mapping[str, Any]) -> dict[str, str]:
+    """Return what the fault of an event ``fault started`` removed from each node's disk."""
+    if "lost_data" in event:
+        return dict(event["lost_data"])
+    effect = str(event.get("effect", ""))
+    return dict(_POWER_CUT.findall(effect)) if "power cut" in effect else {}
+
+
+def upgrade_event(line: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return a line of events.jsonl with the fields that a fault's start has only in its sentence or its name."""
+    if line.get("event") != FaultStarted.NAME:
+        return line
+    lost_data = {} if "lost_data" in line else read_lost_data(line)
+    return {"lost_data": lost_data, "changes_members": "member-" in str(line.get("fault")), **line}
+
+
+def infer_clock_shifts(log: RunLog) -> list[ClockShifted]:
+    """Return what faults did to the wall clocks, for a run that has no such events."""
+    shifts = []
+    for fault in log.faults:
+        match = _CLOCK_FAULT.match(fault.started.effect or fault.started.sentence)
+        if match is None:
+            continue
+        nodes = fault.started.nodes
+        amount = float(match["amount"])
+        offset_ns, rate = (0, amount / 100) if match["drift"] else (round(amount * 1e9), 0.0)
+        starts_ns = [fault.start_ns]
+        if match["every"] and (every_ns := round(float(match["every"]) * _UNITS_NS[match["unit"]])):
+            starts_ns = list(range(fault.start_ns, fault.stop_ns or log.events[-1].time_ns, every_ns)[:_MOST_STROBES])
+        for start_ns, strobe_ns in zip(starts_ns, cycle((offset_ns, 0))):
+            shifts.append(ClockShifted(time_ns=start_ns, nodes=nodes, offset_ns=strobe_ns, rate=rate))
+        if fault.stop_ns is not None:
+            shifts.append(ClockShifted(time_ns=fault.stop_ns, nodes=nodes))
+    return sorted(shifts, key=lambda shift: shift.time_ns)
