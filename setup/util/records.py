@@ -1,0 +1,71 @@
+"""Turns stored JSON into a typed record, without the parts that are damaged.
+
+msgspec refuses a whole file for one field of the wrong type. That is right for a user's input, but a stored run is
+evidence that cannot be made again: one damaged row must not hide all others. So a file that msgspec refuses is
+converted part by part, and a warning names each part that is left out.
+"""
+
+from __future__ import annotations
+
+import types
+import typing
+import warnings
+from typing import Any, TypeVar
+
+import msgspec
+
+Record = TypeVar("Record")
+
+
+class DamageWarning(RuntimeWarning):
+    """A part of a stored file was left out."""
+
+
+def convert_intact_parts(content: object, record_type: type[Record], file_name: str) -> Record:
+    """Return the record for the content of a JSON file. A damaged field gets its default, and a damaged row is dropped.
+
+    Raises msgspec.ValidationError if the record itself lacks a required field, or if the content is no object.
+    """
+    record: Record = _convert(content, record_type, file_name, "$")
+    return record
+
+
+def _convert(value: Any, declared: Any, file_name: str, place: str) -> Any:
+    try:
+        return msgspec.convert(value, declared)
+    except msgspec.ValidationError:
+        part_types = _list_part_types(value, declared)
+        if not part_types:
+            raise
+
+    intact = {}
+    for key, part_type in part_types.items():
+        part_place = f"{place}[{key}]" if isinstance(key, int) else f"{place}.{key}"
+        try:
+            intact[key] = _convert(value[key], part_type, file_name, part_place)
+        except msgspec.ValidationError as error:
+            warnings.warn(f"raftmon left out {part_place} of {file_name}: {error}", DamageWarning, stacklevel=1)
+    return msgspec.convert(intact if isinstance(value, dict) else list(intact.values()), declared)
+
+
+def _list_part_types(value: Any, declared: Any) -> dict[Any, Any]:
+    """Return the declared type of each field or row that the value has. Empty if its parts cannot be left out."""
+    origin = typing.get_origin(declared)
+    arguments = typing.get_args(declared)
+    if origin in (types.UnionType, typing.Union):
+        choices = [choice for choice in arguments if choice not in (types.NoneType, msgspec.UnsetType)]
+        return _list_part_types(value, choices[0]) if len(choices) == 1 else {}
+
+    if isinstance(value, list) and (origin is list or (origin is tuple and ... in arguments)):
+        return dict.fromkeys(range(len(value)), arguments[0])
+    if isinstance(value, dict) and origin is dict:
+        return dict.fromkeys(value, arguments[1])
+    if (
+        isinstance(value, dict)
+        and origin is None
+        and isinstance(declared, type)
+        and issubclass(declared, msgspec.Struct)
+    ):
+        fields = msgspec.structs.fields(declared)
+        return {field.encode_name: field.type for field in fields if field.encode_name in value}
+    return {}
