@@ -13,6 +13,7 @@ from typing import Any
 from raftmon.driver.run.faults.grudges import in_words
 from raftmon.driver.serve.live_rules import LiveRule, list_links, read_rules
 from raftmon.driver.serve.live_state import RunStage, connect, find_stage, read_clock_s
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import FINISH, RunFolder
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.rules.actions.kinds import Action, Delay, Drop
@@ -47,7 +48,7 @@ _LONGEST_STEM = 58  # a rule's name has at most 64 characters
 _CHANGE_LOCK = threading.Lock()  # a click reads the rules, and then changes them
 
 
-def control(folder: RunFolder, request: Any) -> Any:
+def control(recording: Recording, request: Any) -> Any:
     """Execute ``{"operation": one of CONTROLS, "argument": ...}`` on a live run, and return the result.
 
     The run's log has ``raftmon serve`` as its author. Raises InputError for other requests, or if the run is over.
@@ -60,7 +61,8 @@ def control(folder: RunFolder, request: Any) -> Any:
     if argument_type is not None and (not isinstance(argument, argument_type) or argument == ""):
         raise InputError(f"{operation} needs {_TYPE_NAMES[argument_type]} as its argument")
 
-    stage = find_stage(folder, folder.read_log())
+    folder = recording.folder
+    stage = find_stage(recording)
     if stage not in (RunStage.STARTING, RunStage.WORKING):
         raise InputError("this run's workload is over: start another run to change rules or nodes")
     if operation in _NEED_WORKLOAD and stage is not RunStage.WORKING:
@@ -69,7 +71,7 @@ def control(folder: RunFolder, request: Any) -> Any:
         return _request_finish(folder)
 
     with _CHANGE_LOCK, connect(folder) as client:
-        clicks = _Clicks(client, read_clock_s(folder))
+        clicks = _Clicks(client, read_clock_s(recording))
         method = getattr(clicks, operation, None) or getattr(client, operation)
         return method() if argument_type is None else method(argument)
 

@@ -23,6 +23,7 @@ from raftmon.driver.analysis.faults import ActedFault, list_faults
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.serve.live_rules import LiveRule, read_rules
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.stored_counters import RuleOwner, StoredCounters
@@ -81,13 +82,15 @@ def connect(folder: RunFolder) -> MonitorClient:
     return MonitorClient(folder.control_socket, _AUTHOR, timeout_s=5.0)
 
 
-def read_clock_s(folder: RunFolder) -> float:
+def read_clock_s(recording: Recording) -> float:
     """Return the present second of a live run."""
-    return (time.monotonic_ns() - folder.zero_ns()) / 1e9
+    return (time.monotonic_ns() - recording.zero_ns) / 1e9
 
 
-def find_stage(folder: RunFolder, log: RunLog) -> RunStage:
+def find_stage(recording: Recording) -> RunStage:
     """Return how far a run is."""
+    folder = recording.folder
+    log = recording.log
     has_workload = bool(log.select(WorkloadBegan))
     if folder.is_live:
         if log.workload_end_ns is not None:
@@ -99,8 +102,9 @@ def find_stage(folder: RunFolder, log: RunLog) -> RunStage:
     return RunStage.CHECKING if is_writing_report else RunStage.OVER
 
 
-def read_story(folder: RunFolder) -> bytes:
+def read_story(recording: Recording) -> bytes:
     """Return JSON: the ``story``, whether the run is ``live``, and its monitor's ``rules``, ``stats`` and ``held``."""
+    folder = recording.folder
     live = folder.is_live
     state: dict[str, Any] = {"live": live}
     counters = None
@@ -108,16 +112,17 @@ def read_story(folder: RunFolder) -> bytes:
         with contextlib.suppress(RaftmonError, OSError), connect(folder) as client:
             state |= {"rules": client.rules(), "stats": client.stats(), "held": client.held()}
             counters = cast(StoredCounters, state["stats"] | client.windows())
-    state["story"] = build_story(folder.path, folder.results(), counters, live=live)
+    state["story"] = build_story(recording, counters, live=live)
     return orjson.dumps(state, default=str, option=orjson.OPT_NON_STR_KEYS)
 
 
-def read_cluster(folder: RunFolder) -> bytes:
+def read_cluster(recording: Recording) -> bytes:
     """Return JSON with the present state: the run's stage, its nodes, links, rules and faults."""
+    folder = recording.folder
     present = _read_present(folder)
     plan = folder.read(CONFIG)
-    log = folder.read_log()
-    stage = find_stage(folder, log)
+    log = recording.log
+    stage = find_stage(recording)
     stats: dict[str, Any] = {}
     rules: list[LiveRule] = []
     held: Counter[str] = Counter()
@@ -126,9 +131,9 @@ def read_cluster(folder: RunFolder) -> bytes:
             items = client.rules()  # first, so that the counters know the owner of each
             held.update(message["rule"] for message in client.held())
             stats = client.stats() | client.windows()
-            rules = read_rules(items, stats, read_clock_s(folder))
+            rules = read_rules(items, stats, read_clock_s(recording))
 
-    at_s = read_clock_s(folder)
+    at_s = read_clock_s(recording)
     active = [rule for rule in rules if rule.is_active and not stats["paused"]]
     group = max(present, key=lambda node: (node.is_in_busiest_group, node.commit)).group if present else ""
     decoded = {node.name: node for node in present if node.group == group}

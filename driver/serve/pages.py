@@ -20,6 +20,7 @@ from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.serve.query import Campaign, CurvePoint
 from raftmon.driver.storage.damage import DamageGuard
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.repetition import make_fault_namer
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.storage.system_title import read_system
@@ -262,7 +263,7 @@ def _read_outcome(path: Path, _modified_ns: int) -> _Outcome:
         problems = (line for line in list_conclusions(results) if line.verdict in (Valid.NO, Valid.UNKNOWN))
         reason = next((f"{line.label}: {line.text}" for line in problems), "")
 
-    rules = (f"rule {name}" if text == name else text for name, text in name_rules(folder).items())
+    rules = (f"rule {name}" if text == name else text for name, text in name_rules(Recording(folder)).items())
     began_ns, ended_ns = results.get("began_ns"), results.get("ended_ns")
     worked_s = math.ceil((ended_ns - began_ns) / 1e9) if began_ns and ended_ns else math.inf
     name_fault = make_fault_namer(folder)

@@ -12,6 +12,7 @@ import pytest
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.outcome_of_test import add_test
 from raftmon.driver.storage.node_data import tidy
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.storage.stored_results import StoredResults, TestRow
 from raftmon.driver.testing.kept_runs import keep_for_good
@@ -48,7 +49,7 @@ def save_outcome(folder: RunFolder, results: StoredResults, test: TestRow, *, wi
     folder.save(RESULTS, add_test(results, test))
     if with_report:
         with contextlib.suppress(RaftmonError):
-            write_report(folder.path)
+            write_report(Recording(folder))
 
 
 def complete_run(run: Path, test: pytest.Item, summary: Summary, *, was_broken_off: bool) -> None:

@@ -13,6 +13,7 @@ from pathlib import Path
 from raftmon.driver import cli
 from raftmon.driver.analysis.exports.archive import unpack
 from raftmon.driver.analysis.report.report import write_report
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.driver.wrapping import print_wrapped
 from raftmon.setup.errors import EXIT_USAGE, InputError
@@ -30,7 +31,9 @@ def copy_to_store() -> RunFolder:
     check_store(STORE)
     new_folders = [] if STORE.exists() else [STORE]
     path = unpack(ARCHIVE, STORE).path
-    write_report(path, caption="This is a recording that comes with raftmon. No cluster ran on this machine.")
+    write_report(
+        Recording.open(path), caption="This is a recording that comes with raftmon. No cluster ran on this machine."
+    )
 
     run = RunFolder(path, [*new_folders, path.parent])
     run.make_latest()

@@ -8,6 +8,7 @@ import pytest
 
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.cli import main
+from raftmon.driver.storage.recording import Recording
 
 
 def show_recording(monkeypatch):
@@ -30,7 +31,7 @@ def test_the_recording_shows_an_election_and_its_suggestions_work(tmp_path, monk
         assert expected in capsys.readouterr().out
     assert "<h1>etcd 3.5.30, 3 nodes, kill-leader</h1>" in Path(report).read_text()
     assert "This is a recording" in Path(report).read_text()
-    assert "This is a recording" not in render_report(Path(report).parent)
+    assert "This is a recording" not in render_report(Recording.open(Path(report).parent))
 
 
 def test_a_store_that_cannot_be_written_is_bad_input(tmp_path, monkeypatch, capsys):

@@ -17,6 +17,7 @@ from starlette.testclient import TestClient
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.cli import main
 from raftmon.driver.serve.app import application
+from raftmon.driver.storage.recording import Recording
 
 VERDICT_BY_STATUS = {0: "valid", 1: "invalid", 2: "unknown"}
 _TOKEN = "a-token-of-some-length"
@@ -98,7 +99,7 @@ def _ask_serve(run: Path) -> tuple[Answer, Answer]:
 def _ask_report(run: Path) -> Answer:
     """Read the report that the run has written. Runs that have none get it as ``write_report`` would write it."""
     path = run / "report.html"
-    page = path.read_text() if path.exists() else render_report(run)
+    page = path.read_text() if path.exists() else render_report(Recording.open(run))
     return Answer(_read_verdict(page), _read_text(page))
 
 

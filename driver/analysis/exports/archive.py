@@ -12,6 +12,7 @@ from pathlib import Path
 
 from raftmon.driver.analysis.exports.pcapng import write_commented_capture
 from raftmon.driver.storage.output_kinds import refuse_existing
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, LIVE, REPLACEABLE, RunFolder
 from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.monitor.packets.capture_reader import is_capture
@@ -37,7 +38,7 @@ def pack(folder: RunFolder, target: Path, *, private_data: bool = False) -> tupl
         if shared.omission:
             from raftmon.driver.analysis.report.report import render_report  # slow to import
 
-            (shared.folder.path / "report.html").write_text(render_report(folder.path), encoding="utf-8")
+            (shared.folder.path / "report.html").write_text(render_report(Recording(folder)), encoding="utf-8")
             if is_capture(folder.packets):  # only the packets' headers show which messages waited in TCP
                 write_commented_capture(None, folder.packets, shared.folder.packets, blank=True)
         return _write_zip(shared.folder, target)

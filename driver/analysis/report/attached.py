@@ -10,6 +10,7 @@ from pathlib import Path
 from raftmon.driver.analysis.messages.source import MONITOR_CONFIG
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.results import Results
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.raft.database.location import MESSAGES_FILE
 from raftmon.monitor.stored_counters import COUNTERS_FILE
@@ -45,7 +46,7 @@ def store_recording(recording: RunFolder, results: Results, store: Path) -> RunF
     run.save_config(plan)
     run.save(RESULTS, results.to_json())
 
-    report = write_report(run.path)
+    report = write_report(Recording(run))
     if not os.path.lexists(recording.path / report.name):
         write_whole(recording.path / report.name, report.read_bytes())
     run.hand_over()

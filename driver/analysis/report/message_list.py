@@ -25,9 +25,9 @@ from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.storage.damage import DamageGuard
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.monitor.raft.database.contents import count_messages, read_member_names
-from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS, Filter, merge_by_time, select_forged
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.database.store import text_of
@@ -54,17 +54,17 @@ class MessageList(TypedDict):
     entries: list[str]
 
 
-def pack_messages(folder: Path, zero_ns: int, *, where: str = "", live: bool = False) -> MessageList:
+def pack_messages(recording: Recording, zero_ns: int, *, where: str = "", live: bool = False) -> MessageList:
     """Return ``pack_database`` for the files of a run."""
-    return pack_database(locate_messages(folder), folder / "packets.pcapng", zero_ns, where=where, live=live)
+    return pack_database(recording.folder.messages, recording.folder.packets, zero_ns, where=where, live=live)
 
 
-def pack_all_messages(folder: Path, zero_ns: int) -> MessageList | None:
+def pack_all_messages(recording: Recording, zero_ns: int) -> MessageList | None:
     """Return ``pack_messages``, or None if the messages cannot be read, or are so many that excerpts must be chosen."""
     try:
-        with open_messages(folder) as record:
+        with open_messages(recording.folder.path) as record:
             count = count_messages(record)
-        return pack_messages(folder, zero_ns) if count <= MAX_MESSAGES else None
+        return pack_messages(recording, zero_ns) if count <= MAX_MESSAGES else None
     except (InputError, sqlite3.Error):
         return None
 

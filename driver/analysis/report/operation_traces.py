@@ -10,7 +10,6 @@ import math
 import sqlite3
 import time
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 from typing import Any, TypedDict
 
 from raftmon.driver.analysis.messages.arrivals import Arrivals
@@ -19,6 +18,7 @@ from raftmon.driver.analysis.messages.operations.record import OperationTrace, P
 from raftmon.driver.analysis.messages.operations.tracer import OperationTracer
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.storage.damage import DamageGuard
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.raft.database.reading import open_messages
@@ -70,9 +70,10 @@ def choose_operations(operations: Mapping[str, Any]) -> list[int]:
     return list(dict.fromkeys(chosen))[:MAX_TRACES]
 
 
-def trace_operations(folder: Path, indexes: Sequence[int], zero_ns: int) -> dict[int, PageTrace]:
+def trace_operations(recording: Recording, indexes: Sequence[int], zero_ns: int) -> dict[int, PageTrace]:
     """Return the traces of a run's operations by index. Raises InputError if its messages cannot be read."""
-    capture = folder / "packets.pcapng"
+    folder = recording.folder.path
+    capture = recording.folder.packets
     traces = {}
     try:
         with DamageGuard("the traces of operations"), open_messages(folder) as record:

@@ -18,6 +18,7 @@ from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.cli import main
 from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.cli.explain import _make_panel
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from tests.driver.cli.test_output import EVIL
 
@@ -69,14 +70,14 @@ def test_an_attempt_at_a_scenario_is_told_with_its_issue(tmp_path, capsys):
     folder.save("results.json", {"valid": "unknown", "scenario": attempt})
     assert main(["explain", str(folder.path)]) == 1
     assert capsys.readouterr().out == "x loses votes\nshown: two leaders\nhttps://x.org/1\nsystem: x\n"
-    report = render_report(folder.path)
+    report = render_report(Recording(folder))
     order = ["SHOWN</b>", ">x loses votes</p>", "<p>shown: two leaders</p><p>https://x.org/1</p>"]
     assert [report.index(words) for words in order] == sorted(report.index(words) for words in order)
     assert "UNKNOWN" not in report
     (folder.path / "events.jsonl").write_text(
         '{"time_ns": 9000000000, "event": "monitor-started"}\n{"time_ns": 9500000000, "event": "a"}\n'
     )
-    assert build_story(folder.path, {})["end"] == 1.0  # seconds of the run, not of the machine
+    assert build_story(Recording(folder))["end"] == 1.0  # seconds of the run, not of the machine
     folder.save("results.json", {"valid": "unknown", "scenario": {**attempt, "outcome": "not shown", "sentence": None}})
     assert main(["explain", str(folder.path)]) == 0
 
@@ -91,7 +92,7 @@ def test_results_summary_and_report_have_the_blame_where_there_is_one(tmp_path, 
     results = judge_run(folder, RunFacts(began_ns=MS, ended_ns=7 * MS))
     folder.save("results.json", results.to_json())
     assert [one["checker"] for one in results.explanations] == (["register"] if second_expected == 1 else [])
-    page = render_report(folder.path)
+    page = render_report(Recording(folder))
     assert ("Causes of anomalies" in page) == (second_expected == 1)
     assert ("<figcaption>The operations of the anomaly" in page) == (second_expected == 1)
     assert all(page.count(escape(row["blame"])) == 1 for row in results.explanations)

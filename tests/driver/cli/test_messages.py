@@ -17,6 +17,7 @@ from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.cli import main
 from raftmon.driver.cli.message_statistics import print_statistics
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.events import NodeKilled
@@ -131,7 +132,7 @@ def test_a_run_that_announced_no_workload_counts_from_the_first_call_in_every_co
     assert main(["timeline", str(run)]) == 0
     assert "+0.000 s  fault   fault started: kill-one" in capsys.readouterr().out
     assert RunFolder(run).zero_ns() == first_call_ns
-    assert unpack_column(build_inspection(run, {})["messages"]["messages"], "microseconds")[0] == -300_000
+    assert unpack_column(build_inspection(Recording.open(run))["messages"]["messages"], "microseconds")[0] == -300_000
 
 
 @pytest.mark.slow

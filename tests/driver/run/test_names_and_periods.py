@@ -7,6 +7,7 @@ from typing import get_type_hints
 import pytest
 
 from raftmon.driver.analysis.report.timeline import build_story
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, list_runs
 from raftmon.monitor.stored_counters import StoredCounters
 from raftmon.setup.util.eventlog import open_event_log
@@ -145,7 +146,7 @@ def test_timeline_and_lane_show_the_same_downtime_and_pause(tmp_path, halt):
 
     timeline = raftmon("timeline", "-v", folder.path).stdout
     times = {what: float(at_s) for at_s, what in re.findall(r"([+-][\d.]+) s +node +n2 (\w+)", timeline)}
-    story = build_story(folder.path, folder.results())
+    story = build_story(Recording(folder))
     of_lanes = {name: story[name] for name in ("end", "halts", "states", "said")}
     of_lanes["states"] = [state for state in story["states"] if state[1] == "n2"]
     (lane,) = in_node(f"buildLanes({json.dumps(of_lanes)}, ['n2'])", "leaders.js")

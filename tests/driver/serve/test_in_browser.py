@@ -10,6 +10,7 @@ import uvicorn
 
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.serve.app import application
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from tests.driver.analysis.report.failover import record_failover
 from tests.driver.analysis.report.test_web import hostile_run
@@ -30,7 +31,7 @@ def server(tmp_path_factory):
     hostile_run(runs[0].path)
     runs[0].save("config.json", saved)
     (runs[0].node("n1") / "stdout.log").write_text("<b>a log line</b>")
-    write_report(runs[0].path)
+    write_report(Recording(runs[0]))
     failover = RunFolder.create(store, "failover")
     record_failover(failover.path)
     failover.save("results.json", failover.load("results.json") | {"valid": "invalid"})

@@ -12,6 +12,7 @@ import pytest
 
 from raftmon.driver.serve.app import newest_live
 from raftmon.driver.serve.live_controls import CONTROLS, control
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.python_child import module_command
 from tests.driver.serve.test_app import HOSTILE, client, made, store
@@ -74,14 +75,14 @@ def test_a_button_is_a_request_to_the_monitor_with_its_author(store, live):
 )
 def test_what_is_no_control_is_refused_in_words(live, request_, words):
     with pytest.raises(InputError, match=words):
-        control(live, request_)
+        control(Recording(live), request_)
 
 
 def test_a_run_that_is_over_takes_no_rules(store):
     run = made(store, "etcd-register")
     for operation, kind in CONTROLS.items():
         with pytest.raises(InputError, match="is over"):
-            control(run, {"operation": operation, "argument": {str: "1", int: 1, dict: {}}.get(kind)})
+            control(Recording(run), {"operation": operation, "argument": {str: "1", int: 1, dict: {}}.get(kind)})
 
 
 @pytest.mark.parametrize("operation", ["heal", "kill", "start", "cut", "delay", "heal_links", "finish"])

@@ -13,6 +13,7 @@ from raftmon.driver.analysis.account.record import Role
 from raftmon.driver.serve import live_state
 from raftmon.driver.serve.live_controls import control
 from raftmon.driver.serve.live_state import connect, read_cluster
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, FINISH, RESULTS, RunFolder
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.stored_counters import RuleOwner
@@ -57,7 +58,7 @@ def record(run, event, **fields):
 
 
 def click(run, operation, argument=None, **fields):
-    return control(run, {"operation": operation, "argument": argument or fields})
+    return control(Recording(run), {"operation": operation, "argument": argument or fields})
 
 
 def add(run, rule, owner):
@@ -66,7 +67,7 @@ def add(run, rule, owner):
 
 
 def show(run, part):
-    return orjson.loads(read_cluster(run))[part]
+    return orjson.loads(read_cluster(Recording(run)))[part]
 
 
 def show_links(run, field):

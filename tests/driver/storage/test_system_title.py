@@ -6,6 +6,7 @@ from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.cli import main
 from raftmon.driver.serve.pages import render_run_list
 from raftmon.driver.storage.index import select_runs
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.driver.storage.system_title import format_system_title, read_system
 from raftmon.driver.testing.start import prepare_cluster
@@ -98,7 +99,7 @@ def test_report_check_and_explain_name_the_options(tmp_path, capsys):
     plan["config"] |= {**ETCD, "server_flags": [], "options": {"mode": "<i>"}}
     folder.save(CONFIG, plan)
 
-    assert "<h1>etcd 3.5.30 (mode=&lt;i&gt;), " in render_report(folder.path)
+    assert "<h1>etcd 3.5.30 (mode=&lt;i&gt;), " in render_report(Recording(folder))
     main(["export", str(folder.path), "--zip", str(tmp_path / "run.zip")])
     for command, source in (("check", folder.path), ("check", tmp_path / "run.zip"), ("explain", folder.path)):
         main([command, str(source)])

@@ -18,6 +18,7 @@ from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.cli.console import NeutralConsole
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from tests.tools.soak_verdicts.commands import call_here
 from tests.tools.soak_verdicts.execution import read_observations
@@ -74,7 +75,7 @@ def remake_outputs(path: Path) -> Outputs:
     folder = RunFolder(path)
     results = judge_run(folder, RunFacts.from_json(folder.results()))
     folder.save(RESULTS, results.to_json())
-    write_report(path)
+    write_report(Recording.open(path))
 
     console = NeutralConsole(width=120, file=io.StringIO(), record=True)
     console.print(box(results, str(path)))

@@ -17,6 +17,7 @@ from raftmon.driver.analysis.applications.timeline import list_application_lines
 from raftmon.driver.analysis.applications.verdict import check_applications, check_holders
 from raftmon.driver.analysis.messages.milestones import LeaseSpan
 from raftmon.driver.analysis.report.report import write_report
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
 from tests.support.browsing import browser
 
@@ -119,7 +120,7 @@ def test_a_newer_format_is_refused(tmp_path):
 def test_the_report_leads_to_the_two_holders(tmp_path, browser):
     shutil.copy(SAMPLE / APPLICATIONS, tmp_path)
     page = browser.new_page()
-    page.goto(write_report(tmp_path).as_uri())
+    page.goto(write_report(Recording.open(tmp_path)).as_uri())
     moment = page.inner_text("#moment option:last-child")
     assert moment.endswith("two holders")
     page.evaluate(

@@ -11,6 +11,7 @@ from raftmon.driver.analysis.health.explanation.repeats import find_repeats
 from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.cli import main
+from raftmon.driver.storage.recording import Recording
 from tests.tools.soak_verdicts.recorded import unpack
 
 pytestmark = pytest.mark.slow
@@ -43,7 +44,7 @@ def assess_run(path):
 
 
 def test_every_view_leaves_the_repeats_out_and_has_what_they_add(ask, default_run):
-    for text in (ask("explain"), ask("timeline"), render_report(default_run)):
+    for text in (ask("explain"), ask("timeline"), render_report(Recording.open(default_run))):
         assert "n3 fell 185 entries behind." in text
         for repeat in ("answered no heartbeat", "kept starting elections", "n1 was down", "refuses connections"):
             assert repeat not in text

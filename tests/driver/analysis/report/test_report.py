@@ -8,6 +8,7 @@ import pytest
 from raftmon.driver.analysis.report.report import render_report, write_report
 from raftmon.driver.checkers.availability.checker import Availability, FaultWindow
 from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.setup.errors import InputError
 from tests.driver.analysis.report.test_linearization import Page
@@ -65,7 +66,7 @@ def whole_run(folder):
 
 def test_everything_the_folder_tells_is_on_the_page(tmp_path):
     whole_run(tmp_path)
-    text = render_report(tmp_path)
+    text = render_report(Recording.open(tmp_path))
     page = Page(text)
     assert page.loads == []
     assert len(page.scripts) == 12  # the data and eleven scripts of ours
@@ -94,29 +95,29 @@ def test_everything_the_folder_tells_is_on_the_page(tmp_path):
 )
 def test_the_title_says_what_ran(tmp_path, config, title):
     (tmp_path / "config.json").write_bytes(orjson.dumps({"config": config, "nodes": {"n1": [], "n2": []}}))
-    assert f"<h1>{title}</h1>" in render_report(tmp_path)
+    assert f"<h1>{title}</h1>" in render_report(Recording.open(tmp_path))
 
 
 def test_only_a_failed_check_unfolds_a_section_and_comes_first(tmp_path):
     whole_run(tmp_path)
     unfolded = '<details class="section" open>'
-    assert unfolded not in render_report(tmp_path)
+    assert unfolded not in render_report(Recording.open(tmp_path))
 
     results = orjson.loads((tmp_path / "results.json").read_bytes()) | {"valid": "invalid"}
     results["checkers"]["register"] = Result(Valid.NO, "register", "a stale read").as_json()
     (tmp_path / "results.json").write_bytes(orjson.dumps(results))
-    _, checks = render_report(tmp_path).split(unfolded)
+    _, checks = render_report(Recording.open(tmp_path)).split(unfolded)
     assert checks.index("✗ register failed") < checks.index("a stale read") < checks.index("– availability")
 
 
 def test_times_that_the_monitor_spoiled_are_marked_as_such(tmp_path):
     whole_run(tmp_path)
-    assert "disturbed" not in Page(render_report(tmp_path)).scripts[0]
-    assert "<h2>Operations</h2>" in render_report(tmp_path)
+    assert "disturbed" not in Page(render_report(Recording.open(tmp_path))).scripts[0]
+    assert "<h2>Operations</h2>" in render_report(Recording.open(tmp_path))
     results = orjson.loads((tmp_path / "results.json").read_bytes())
     results |= {"disturbed": ["held packets left 170.0 ms late"], "incidents": [tell(None, 1.0, 1.9, "cut")]}
     (tmp_path / "results.json").write_bytes(orjson.dumps(results))
-    text = render_report(tmp_path)
+    text = render_report(Recording.open(tmp_path))
     assert "Times are disturbed: held packets left 170.0 ms late. The verdict stands" in text
     for title in ("Incidents", "Operations"):
         assert f"<h2>{title} (disturbed)</h2>" in text
@@ -127,7 +128,7 @@ def test_a_fault_is_drawn_from_when_it_was_in_force(tmp_path):
     results = orjson.loads((tmp_path / "results.json").read_bytes())
     results["faults"][0]["in_force_ns"] = 1600 * MS
     (tmp_path / "results.json").write_bytes(orjson.dumps(results))
-    text = render_report(tmp_path)
+    text = render_report(Recording.open(tmp_path))
     assert orjson.loads(Page(text).scripts[0])["faults"][0]["start"] == 1.6
     assert "<td>1.60\xa0s</td><td>for 400 ms</td>" in text
 
@@ -140,7 +141,7 @@ def test_a_file_that_is_absent_or_torn_leaves_only_its_part_out(tmp_path, absent
         (tmp_path / absent).write_bytes((tmp_path / absent).read_bytes()[:10])
     else:
         (tmp_path / absent).unlink()
-    text = render_report(tmp_path)
+    text = render_report(Recording.open(tmp_path))
     assert text.endswith("</html>\n")
     assert ("there are no results" in text) == (absent == "results.json")
     assert ("there is no config.json" in text) == (absent == "config.json")
@@ -149,23 +150,27 @@ def test_a_file_that_is_absent_or_torn_leaves_only_its_part_out(tmp_path, absent
 
 
 def test_an_empty_folder_has_a_report_and_no_folder_has_none(tmp_path):
-    assert "there are no results" in render_report(tmp_path)
-    assert write_report(tmp_path).read_text() == render_report(tmp_path)
+    assert "there are no results" in render_report(Recording.open(tmp_path))
+    assert write_report(Recording.open(tmp_path)).read_text() == render_report(Recording.open(tmp_path))
     with pytest.raises(InputError, match="no run"):
-        render_report(tmp_path / "missing")
+        render_report(Recording.open(tmp_path / "missing"))
 
 
 def test_a_bug_in_the_report_is_named_with_its_line(tmp_path, monkeypatch):
     whole_run(tmp_path)
     monkeypatch.setattr("raftmon.driver.analysis.report.report.name_rules", None)
     with pytest.warns(RuntimeWarning, match=r"TypeError.* at .*report\.py:\d+"), pytest.raises(InputError):
-        render_report(tmp_path)
+        render_report(Recording.open(tmp_path))
 
 
 def test_a_verdict_that_is_unknown_begins_with_its_reasons(tmp_path):
     results = {"valid": "unknown", "sentences": ["valid: 3 operations are fine"], "reasons": ["the test failed"]}
     (tmp_path / "results.json").write_bytes(orjson.dumps(results))
-    headline = render_report(tmp_path).partition('<section class="verdict unknown"')[2].partition("</section>")[0]
+    headline = (
+        render_report(Recording.open(tmp_path))
+        .partition('<section class="verdict unknown"')[2]
+        .partition("</section>")[0]
+    )
     assert headline.index("UNKNOWN") < headline.index('<dd class="unknown">the test failed</dd>')
     assert headline.index("the test failed") < headline.index("3 operations are fine")
 
@@ -173,4 +178,4 @@ def test_a_verdict_that_is_unknown_begins_with_its_reasons(tmp_path):
 def test_a_command_is_shown_as_code_and_a_value_keeps_its_backticks(tmp_path):
     reasons = ["the value `x` is odd (see `raftmon check <b>`)"]
     (tmp_path / "results.json").write_bytes(orjson.dumps({"valid": "unknown", "reasons": reasons}))
-    assert "the value `x` is odd (see <code>raftmon check &lt;b&gt;</code>)" in render_report(tmp_path)
+    assert "the value `x` is odd (see <code>raftmon check &lt;b&gt;</code>)" in render_report(Recording.open(tmp_path))

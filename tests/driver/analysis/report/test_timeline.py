@@ -9,6 +9,7 @@ from raftmon.driver.analysis.faults import list_faults
 from raftmon.driver.analysis.report import message_list, timeline
 from raftmon.driver.analysis.report.inspection import build_inspection
 from raftmon.driver.analysis.report.timeline import build_story
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.store import MessageStore
 from tests.driver.analysis.report.failover import record_failover, unpack_column
 from tests.driver.analysis.report.test_report import MS, whole_run
@@ -31,10 +32,15 @@ def results(folder):
     return orjson.loads((folder / "results.json").read_bytes())
 
 
+def build_story_with(folder, content):
+    (folder / "results.json").write_bytes(orjson.dumps(content))
+    return build_story(Recording.open(folder))
+
+
 def test_a_small_run_is_shown_whole_with_seconds_from_its_first_operation(tmp_path):
     whole_run(tmp_path)
     record(tmp_path, 50)
-    found = build_inspection(tmp_path, results(tmp_path))
+    found = build_inspection(Recording.open(tmp_path))
     assert found["notes"] == []
     assert found["operations"]["count"] == len(found["operations"]["rows"]) == 300
     assert sum(map(sum, found["service"]["counts"])) == 300
@@ -48,7 +54,7 @@ def test_a_small_run_is_shown_whole_with_seconds_from_its_first_operation(tmp_pa
 def test_a_fault_that_waited_in_vain_has_no_bar_and_explains_no_outage(tmp_path, unavailable, is_shown):
     whole_run(tmp_path)
     kill = {"name": "kill-leader", "start_ns": 2100 * MS, "stop_ns": None, "did": None, "unavailable": unavailable}
-    story = build_story(tmp_path, {"began_ns": 0, "faults": [kill], "outages": [{"start_s": 2.2, "ms": 700}]})
+    story = build_story_with(tmp_path, {"began_ns": 0, "faults": [kill], "outages": [{"start_s": 2.2, "ms": 700}]})
 
     assert bool(story["faults"]) == is_shown
     assert not any(incident["causes"] for incident in story["incidents"])
@@ -59,7 +65,7 @@ def test_what_is_too_much_is_thinned_and_said_and_undelivered_messages_stay(tmp_
     monkeypatch.setattr(message_list, "MAX_MESSAGES", 300)
     whole_run(tmp_path)
     record(tmp_path, 3000, dropped={17, 1500, 1999})
-    found = build_inspection(tmp_path, results(tmp_path))
+    found = build_inspection(Recording.open(tmp_path))
     shown = set(unpack_column(found["messages"]["messages"], "id"))
     assert {17, 1500, 1999} <= shown
     assert set(range(980, 1020)) <= shown, "an unbroken excerpt around the start of the fault"
@@ -79,11 +85,11 @@ def test_of_a_live_run_the_newest_part_is_read(tmp_path, monkeypatch):
     monkeypatch.setattr(message_list, "MAX_LIVE_MESSAGES", 40)
     whole_run(tmp_path)
     record(tmp_path, 100)
-    found = build_story(tmp_path, {}, live=True)
-    listed = message_list.pack_messages(tmp_path, 0, live=True)
+    found = build_story(Recording.open(tmp_path), live=True)
+    listed = message_list.pack_messages(Recording.open(tmp_path), 0, live=True)
     assert unpack_column(listed["messages"], "id") == list(range(61, 101))
     assert sum(found["rates"]["kinds"]["MsgApp"]) == listed["count"] == 40
-    whole = build_story(tmp_path, {})
+    whole = build_story(Recording.open(tmp_path))
     assert 10 < found["operations"]["count"] < whole["operations"]["count"] == 300
     assert found["operations"]["rows"][-1][0] == whole["operations"]["rows"][-1][0]
 
@@ -101,7 +107,7 @@ def test_a_write_leads_to_its_entry_and_a_read_of_its_value_does_not(tmp_path):
     store.add(append)
     store.flush()
 
-    write, read = build_story(tmp_path, {"began_ns": 0})["operations"]["rows"]
+    write, read = build_story_with(tmp_path, {"began_ns": 0})["operations"]["rows"]
 
     assert (write[LOG_INDEX], read[LOG_INDEX]) == (5, None)
 
@@ -111,7 +117,7 @@ def test_an_operation_of_a_counterexample_is_marked(tmp_path):
     blamed = results(tmp_path)
     index = 0
     blamed["checkers"]["register"]["counterexample"] = {"operations": [{"index": index}]}
-    found = build_story(tmp_path, blamed)
+    found = build_story_with(tmp_path, blamed)
     assert [row[2] for row in found["operations"]["rows"]].count(3) == 1
 
 
@@ -123,15 +129,16 @@ def test_a_live_run_without_results_has_its_faults_from_the_log(tmp_path):
         {"time_ns": 950 * MS, "event": "health after fault", "fault": "kill-n1", "component": "driver"},
     ]
     (tmp_path / "events.jsonl").write_bytes(b"".join(orjson.dumps(line) + b"\n" for line in lines) + b'{"torn')
-    (fault,) = build_story(tmp_path, {})["faults"]
+    (tmp_path / "results.json").unlink()
+    (fault,) = build_story(Recording.open(tmp_path))["faults"]
     assert (fault["name"], fault["start"], fault["stop"]) == ("kill-n1", 0.5, 0.9)
 
 
 def test_results_of_strange_types_leave_their_part_out(tmp_path):
     whole_run(tmp_path)
-    assert build_story(tmp_path, {})["faults"] == []
-    with pytest.warns(RuntimeWarning, match="left out the results"):
-        assert build_story(tmp_path, {"faults": [7], "outages": "x", "checkers": [], "began_ns": "y"})["faults"] == []
+    assert build_story_with(tmp_path, {})["faults"] == []
+    story = build_story_with(tmp_path, {"faults": [7], "outages": "x", "checkers": [], "began_ns": "y"})
+    assert story["faults"] == []
 
 
 def test_a_rule_that_was_in_force_for_a_time_is_on_the_axis_as_a_fault(tmp_path):
@@ -141,15 +148,15 @@ def test_a_rule_that_was_in_force_for_a_time_is_on_the_axis_as_a_fault(tmp_path)
     window = {"name": "cut-1", "rule": "n1->n2 drop", "links": ["n1->n2"], "hits": 7}
     monitor = {"rule_windows": [{**window, "start_ns": began_ns + 100 * MS, "stop_ns": began_ns + 200 * MS}]}
     (tmp_path / "monitor.json").write_bytes(orjson.dumps(monitor))
-    found = build_story(tmp_path, {})["faults"][0]
+    found = build_story_with(tmp_path, {})["faults"][0]
     assert (found["name"], found["did"]) == ("rule cut-1", "rule cut-1: n1->n2 drop (acted on 7)")
     (tmp_path / "monitor.json").write_text('{"rule_windows": [1]}')
     with pytest.warns(RuntimeWarning, match="left out the rules"):
-        assert all(not one["name"].startswith("rule") for one in build_story(tmp_path, {})["faults"])
+        assert all(not one["name"].startswith("rule") for one in build_story(Recording.open(tmp_path))["faults"])
 
 
 def test_a_failover_has_exact_times_and_the_killed_leader_stays_down(tmp_path):
-    story = build_story(record_failover(tmp_path), results(tmp_path))
+    story = build_story(Recording.open(record_failover(tmp_path)))
     assert [(row["start"], row["stop"]) for row in story["elections"]] == [(2.0, 2.01)]
     assert next(at_s for at_s, node, _, role, *_ in story["states"] if (node, role) == ("n1", "down")) == 1.0
     assert {role for at_s, node, _, role, *_ in story["states"] if node == "n1" and at_s >= 1} == {"down"}

@@ -9,6 +9,7 @@ from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.analysis.results.shown_faults import list_shown_faults, total_faults
 from raftmon.driver.cli import main
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.events import NodeKilled, NodeStarted, RuleSignalled
 from raftmon.setup.util.run_log import RunLog
 from tests.tools.soak_verdicts.recorded import unpack
@@ -67,7 +68,7 @@ def test_the_timeline_and_the_report_agree_on_the_lengths(tmp_path, capsys):
     main(["timeline", str(tmp_path)])
     timeline = capsys.readouterr().out
     lengths = re.findall(r"fault healed: \S+ after ([\d.]+ s)", timeline)
-    assert lengths == re.findall(r"<td>for ([\d.]+ s)</td>", render_report(tmp_path))
+    assert lengths == re.findall(r"<td>for ([\d.]+ s)</td>", render_report(Recording.open(tmp_path)))
 
     times = list(map(float, re.findall(r"(\S+) s +fault +fault (?:started|healed)", timeline)))
     assert lengths == [f"{stop - start:.1f} s" for start, stop in zip(times[::2], times[1::2], strict=True)]
@@ -85,7 +86,7 @@ def test_the_fault_of_a_test_has_the_name_of_that_test_except_in_json(tmp_path, 
         text = capsys.readouterr().out.replace(str(tmp_path), "")
         assert "due to leader-hears-nothing" in text
         assert "deaf" not in text
-    report = render_report(tmp_path)
+    report = render_report(Recording.open(tmp_path))
     assert "<td>leader-hears-nothing</td>" in report
     assert "due to leader-hears-nothing" in report
 
