@@ -23,6 +23,9 @@ if TYPE_CHECKING:  # it imports numpy, which a run does not need while its clien
 ASSUMPTIONS_NAME = "assumptions"
 """The checker whose *unknown* overrides every *invalid*, unless findings stand (see ``assumptions.py``)."""
 
+INVARIANTS_NAME = "invariants"
+LAST_READS_NAME = "last-reads"
+
 APPLICATION_NAME = "application"
 HOLDERS_NAME = "holders"
 ABOUT_APPLICATIONS = (APPLICATION_NAME, HOLDERS_NAME)

@@ -25,11 +25,11 @@ import orjson
 
 from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
 from raftmon.driver.analysis.messages.source import is_attached_recording
-from raftmon.driver.analysis.results.attached import judge_recording
 from raftmon.driver.analysis.results.conclusions import list_conclusions
-from raftmon.driver.analysis.results.history_check import CheckConfig, check_history, check_run_problems, conclude_again
 from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
 from raftmon.driver.analysis.results.verdict_lines import format_conclusions
+from raftmon.driver.analysis.verdict.attached import judge_recording
+from raftmon.driver.analysis.verdict.history_check import CheckConfig, check_history, check_run_problems, conclude_again
 from raftmon.driver.checkers.advice import what_to_do
 from raftmon.driver.checkers.base import Checker, Result, Valid, combine
 from raftmon.driver.checkers.linearizability.models import MODELS

@@ -12,7 +12,7 @@ from raftmon.driver.analysis.captures.operations import Observed
 from raftmon.driver.analysis.captures.reader import CapturedTraffic, Clock
 from raftmon.driver.analysis.captures.unnamed_keys import check_unnamed_keys
 from raftmon.driver.analysis.captures.verdict import describe_gap, describe_uncertain
-from raftmon.driver.analysis.results.wire import CLIENTS_CAPTURE
+from raftmon.driver.analysis.verdict.wire import CLIENTS_CAPTURE
 from raftmon.driver.checkers.assumptions import CAPTURE_GAP, CLIENTS_CONNECTED
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.register import RegisterChecker

@@ -9,7 +9,7 @@ from typing import Any
 
 from raftmon.adapters.registry import with_servers
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
-from raftmon.driver.analysis.results.verdict import explain_run
+from raftmon.driver.analysis.verdict.judge import explain_run
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.plan import ClusterPlan
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, Play

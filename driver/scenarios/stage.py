@@ -13,12 +13,12 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members, Native
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.analysis.applications.verdict import check_applications
-from raftmon.driver.analysis.results.experiment import describe_failure, describe_unmet_fault
-from raftmon.driver.analysis.results.recovery import ABOUT_NODES
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import outages
-from raftmon.driver.analysis.results.verdict import check_history, check_nodes, run_checkers
-from raftmon.driver.analysis.results.wire import Invariants, new_violations
+from raftmon.driver.analysis.verdict.experiment import describe_failure, describe_unmet_fault
+from raftmon.driver.analysis.verdict.final_reads import ABOUT_NODES
+from raftmon.driver.analysis.verdict.judge import check_history, check_nodes, run_checkers
+from raftmon.driver.analysis.verdict.wire import Invariants, new_violations
 from raftmon.driver.checkers.base import ABOUT_APPLICATIONS, Result, Valid, combine
 from raftmon.driver.checkers.registry import checker_kinds
 from raftmon.driver.checkers.selection import checkers_for

@@ -10,11 +10,12 @@ from typing import Any
 
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.incidents.record import Incident
-from raftmon.driver.analysis.results.documented import has_stale_reads
 from raftmon.driver.analysis.results.outages import read_incidents
-from raftmon.driver.analysis.results.recovery import last_reads_result
 from raftmon.driver.analysis.results.results import RunFacts
-from raftmon.driver.analysis.results.verdict import check_history, stores_result
+from raftmon.driver.analysis.verdict.documented import has_stale_reads
+from raftmon.driver.analysis.verdict.final_reads import last_reads_result
+from raftmon.driver.analysis.verdict.judge import check_history
+from raftmon.driver.analysis.verdict.stores import stores_result
 from raftmon.driver.checkers.base import TEST_NAME, Result, Valid, combine
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.outages import OUTAGE_MS

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.analysis.report.report import write_report
-from raftmon.driver.analysis.results.outcome_of_test import add_test
+from raftmon.driver.analysis.verdict.outcome_of_test import add_test
 from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder

@@ -12,9 +12,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from raftmon.driver.analysis.results.spellings import RespelledKeys
-from raftmon.driver.analysis.results.unrecorded_keys import UNRECORDED_KEYS
-from raftmon.driver.analysis.results.wire import is_described, operation_effects, unsaid_operations, workload_text
+from raftmon.driver.analysis.verdict.spellings import RespelledKeys
+from raftmon.driver.analysis.verdict.unrecorded_keys import UNRECORDED_KEYS
+from raftmon.driver.analysis.verdict.wire import is_described, operation_effects, unsaid_operations, workload_text
 from raftmon.driver.checkers.wire.checker import Wire, same_text, written_value
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import Operation

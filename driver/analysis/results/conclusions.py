@@ -12,15 +12,15 @@ from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
 from raftmon.driver.analysis.incidents.record import Incident, tell_incidents
 from raftmon.driver.analysis.results.outages import recall_incidents
-from raftmon.driver.analysis.results.recovery import LAST_READS_NAME
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
-from raftmon.driver.analysis.results.wire import Invariants
 from raftmon.driver.checkers.anomalies import find_repeats
 from raftmon.driver.checkers.availability.plain_summary import describe_service
 from raftmon.driver.checkers.base import (
     APPLICATION_NAME,
     ASSUMPTIONS_NAME,
     HOLDERS_NAME,
+    INVARIANTS_NAME,
+    LAST_READS_NAME,
     TEST_NAME,
     UNDERSTOOD,
     Result,
@@ -55,7 +55,7 @@ _LABELS = {
     _HISTORY: _HISTORY,
     _LOG: _LOG,
     LAST_READS_NAME: "final reads",
-    Invariants.name: _RAFT,
+    INVARIANTS_NAME: _RAFT,
     MAJORITY: _RAFT,
     StoresAgree.name: "replicas",
     Wire.name: "replicas",
@@ -106,7 +106,7 @@ def list_conclusions(
 
     def importance(conclusion: Conclusion) -> tuple[int, bool, int]:
         # A broken rule of Raft comes first, because what the clients saw is usually its consequence.
-        breaks_raft = conclusion.verdict is Valid.NO and conclusion.checker == Invariants.name
+        breaks_raft = conclusion.verdict is Valid.NO and conclusion.checker == INVARIANTS_NAME
         position = labels.index(conclusion.label) if conclusion.label in labels else len(labels)
         return _VERDICT_ORDER[run_verdict].index(conclusion.verdict or Valid.YES), not breaks_raft, position
 
@@ -161,7 +161,7 @@ def _read_checkers(results: StoredResults, run_verdict: Valid) -> Iterator[Concl
             continue
 
         text = _describe_success(result, node_count) if result.valid is Valid.YES else result.finding
-        if result.valid is Valid.YES and name == Invariants.name and results.get("test", {}).get("rule"):
+        if result.valid is Valid.YES and name == INVARIANTS_NAME and results.get("test", {}).get("rule"):
             text = _describe_messages(result, "no other violation")  # than the one that a directed test found
         text += "".join(describe_repeat(rows[other]) for other, original in repeats.items() if original == name)
         if has_several_on_history and name not in _LABELS:
@@ -185,7 +185,7 @@ def describe_repeat(row: CheckerRow) -> str:
 def _describe_success(result: Result, node_count: int) -> str:
     """Return the short form of a valid result."""
     details = result.details
-    if result.checker == Invariants.name and "messages" in details:
+    if result.checker == INVARIANTS_NAME and "messages" in details:
         return _describe_messages(result, "no violation")
     if result.checker == StoresAgree.name and len(nodes := details.get("stores", ())) > 1:
         are_all = len(nodes) == node_count > _MOST_NAMES

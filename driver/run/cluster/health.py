@@ -107,7 +107,7 @@ def await_voters(cluster: Cluster, timeout_s: float, say: Callable[[str], None])
 
     # These load numpy, which would delay the start of every run.
     from raftmon.driver.analysis.faults import list_faults
-    from raftmon.driver.analysis.results.node_failures import list_hindrances
+    from raftmon.driver.analysis.verdict.node_failures import list_hindrances
 
     faults = list_faults({}, cluster.folder.read_log(), cluster.read_counters())
     ends_s = [end_ns / 1e9 for _, end_ns in list_hindrances(faults) if end_ns is not None]

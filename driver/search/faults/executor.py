@@ -12,10 +12,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.analysis.results.node_failures import exceeds_promises
 from raftmon.driver.analysis.results.results import RunFacts
-from raftmon.driver.analysis.results.verdict import check_nodes, run_checkers
-from raftmon.driver.analysis.results.wire import new_violations
+from raftmon.driver.analysis.verdict.judge import check_nodes, run_checkers
+from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
+from raftmon.driver.analysis.verdict.wire import new_violations
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import ClientFleet

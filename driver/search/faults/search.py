@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from raftmon.driver.analysis.anomalies.known_bugs import Symptoms
-from raftmon.driver.analysis.results.verdict import explain_run
+from raftmon.driver.analysis.verdict.judge import explain_run
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.search.corpus import Corpus, Guide
 from raftmon.driver.search.engine.budget import Turn

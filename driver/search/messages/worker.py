@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.hooks import has_local_reads
-from raftmon.driver.analysis.results.wire import new_violations
+from raftmon.driver.analysis.verdict.wire import new_violations
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
 from raftmon.driver.search.incidents import NOT_RECOVERED, SearchIncident, read_broken_rules

@@ -8,7 +8,7 @@ from rich.console import Console
 
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.assumptions import EMPTY, FIDELITY, NOT_EMPTY, SUCCEEDED, UNIQUE, Assumptions
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.checkers.register import RegisterChecker

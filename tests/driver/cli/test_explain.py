@@ -14,7 +14,7 @@ from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.cli import main
 from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.cli.explain import _make_panel

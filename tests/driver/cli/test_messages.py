@@ -14,7 +14,7 @@ import pytest
 from raftmon.driver.analysis.messages.formatting import format_context
 from raftmon.driver.analysis.report.inspection import build_inspection
 from raftmon.driver.analysis.results.results import RunFacts
-from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.cli import main
 from raftmon.driver.cli.message_statistics import print_statistics
 from raftmon.driver.storage.recording import Recording

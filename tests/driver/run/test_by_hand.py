@@ -6,7 +6,7 @@ import orjson
 
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.shown_faults import list_shown_faults
-from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.finish import note_session
 from raftmon.driver.storage.run_folder import RunFolder

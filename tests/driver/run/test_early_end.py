@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftmon.driver.analysis.results.results import RunFacts
-from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.run.cluster import disk_space
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord

@@ -8,8 +8,8 @@ import pytest
 
 from raftmon.adapters.base import Definite
 from raftmon.adapters.file_check import FileReport
-from raftmon.driver.analysis.results.recovery import last_reads_result
 from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.verdict.final_reads import last_reads_result
 from raftmon.driver.checkers.kafka import Kafka
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.history import History

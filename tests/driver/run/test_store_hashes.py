@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftmon.driver.analysis.results.verdict import stores_result
+from raftmon.driver.analysis.verdict.stores import stores_result
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run import final_reads
 from raftmon.driver.run.final_reads import ask_stores

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftmon.driver.analysis.results.verdict import store_words
+from raftmon.driver.analysis.verdict.stores import store_words
 from raftmon.setup.errors import InputError
 from raftmon.testing import eventually
 

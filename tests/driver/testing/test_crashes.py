@@ -11,7 +11,7 @@ from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing import observed_cluster
 from raftmon.setup.errors import InputError
-from tests.driver.analysis.results.test_verdict_assembly import Run
+from tests.driver.analysis.verdict.test_verdict_assembly import Run
 from tests.driver.run.cluster import simulation as simulation_module
 from tests.driver.run.conftest import simulation, virtual_time  # noqa: F401
 from tests.driver.testing.test_offered_commands import read_pages

@@ -10,8 +10,8 @@ from unittest.mock import Mock
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.driver.analysis.results.history_check import CheckConfig, check_history
-from raftmon.driver.analysis.results.verdict import explain_run
+from raftmon.driver.analysis.verdict.history_check import CheckConfig, check_history
+from raftmon.driver.analysis.verdict.judge import explain_run
 from raftmon.driver.checkers.base import Valid, combine
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.readers.formats import read_history
@@ -23,7 +23,7 @@ from raftmon.driver.testing.plain_writes import PlainWrites
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS
 from raftmon.driver.testing.stored_outcome import save_outcome
 from tests.driver.analysis.results.test_outages import list_outages
-from tests.driver.analysis.results.test_verdict_assembly import Run, change_a_hash
+from tests.driver.analysis.verdict.test_verdict_assembly import Run, change_a_hash
 
 REWRITE = {"packets": 9, "hits": 1, "bytes": 90, "changed": 1}
 

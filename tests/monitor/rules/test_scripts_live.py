@@ -7,8 +7,8 @@ from pathlib import Path
 import orjson
 import pytest
 
-from raftmon.driver.analysis.results.experiment import collect_warnings
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
+from raftmon.driver.analysis.verdict.experiment import collect_warnings
 from raftmon.setup.util.events import ScriptRejected
 from tests.monitor.live import Live, echo, exchange, until
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder

@@ -6,8 +6,8 @@ import contextlib
 import sqlite3
 
 from raftmon.adapters.hooks import hooks
-from raftmon.driver.analysis.results.node_failures import exceeds_promises
 from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data
+from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.monitor.raft.database.reading import open_messages

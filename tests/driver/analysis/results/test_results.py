@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftmon.driver.analysis.results.outcome_of_test import add_test
 from raftmon.driver.analysis.results.results import FinalReads, LeaderAt, Results, RunFacts
+from raftmon.driver.analysis.verdict.outcome_of_test import add_test
 from raftmon.driver.checkers.base import Result, Valid
 
 FACTS = RunFacts(

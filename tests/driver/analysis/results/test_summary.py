@@ -12,7 +12,7 @@ from raftmon.adapters.hooks import POWER_CUT
 from raftmon.driver.analysis.results.client_load import describe_unsent
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.results.verdict import describe_undecoded_traffic
+from raftmon.driver.analysis.verdict.notes import describe_undecoded_traffic
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.monitor.fidelity import disturbances
 from tests.driver.analysis.results.test_conclusions import HEALTHY, measure

@@ -7,7 +7,7 @@ import pytest
 
 from raftmon.adapters.base import Indefinite
 from raftmon.adapters.hooks import LOCAL_READS
-from raftmon.driver.analysis.results.documented import has_stale_reads
+from raftmon.driver.analysis.verdict.documented import has_stale_reads
 from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.setup.topology import Topology
 

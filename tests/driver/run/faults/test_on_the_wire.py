@@ -7,7 +7,7 @@ import time
 import orjson
 import pytest
 
-from raftmon.driver.analysis.results.experiment import collect_warnings
+from raftmon.driver.analysis.verdict.experiment import collect_warnings
 from raftmon.driver.run.cluster.leadership import WIRE, log_statuses
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultWorkers

@@ -14,12 +14,12 @@ from raftmon.driver.analysis.results.conclusions import (
     list_conclusions,
     list_run_problems,
 )
-from raftmon.driver.analysis.results.outcome_of_test import counts_in_test, result_of_test, select_results
-from raftmon.driver.analysis.results.recovery import ABOUT_NODES, kept_last_reads, read_kept_results
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
-from raftmon.driver.analysis.results.unrecorded_keys import drop_unrecorded_keys
-from raftmon.driver.analysis.results.verdict import stores_result
-from raftmon.driver.analysis.results.wire import wire_results
+from raftmon.driver.analysis.verdict.final_reads import ABOUT_NODES, kept_last_reads, read_kept_results
+from raftmon.driver.analysis.verdict.outcome_of_test import counts_in_test, result_of_test, select_results
+from raftmon.driver.analysis.verdict.stores import stores_result
+from raftmon.driver.analysis.verdict.unrecorded_keys import drop_unrecorded_keys
+from raftmon.driver.analysis.verdict.wire import wire_results
 from raftmon.driver.checkers.assumptions import Assumptions
 from raftmon.driver.checkers.base import Checker, Result, Valid, combine
 from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely

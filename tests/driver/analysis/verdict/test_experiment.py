@@ -9,7 +9,7 @@ from rich.console import Console
 
 from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.cli import main
 from raftmon.driver.run.faults.base import ActedReceipt, Effect, Receipt

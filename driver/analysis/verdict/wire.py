@@ -15,11 +15,11 @@ import orjson
 from rich.filesize import decimal
 
 from raftmon.adapters.registry import SYSTEMS
-from raftmon.driver.analysis.results.final_log import find_final_terms
-from raftmon.driver.analysis.results.log_gaps import find_log_gaps
 from raftmon.driver.analysis.results.rule_outcomes import get_decoder_counts, is_encrypted
-from raftmon.driver.analysis.results.spellings import LongValues, RespelledKeys
-from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.analysis.verdict.final_log import find_final_terms
+from raftmon.driver.analysis.verdict.log_gaps import find_log_gaps
+from raftmon.driver.analysis.verdict.spellings import LongValues, RespelledKeys
+from raftmon.driver.checkers.base import INVARIANTS_NAME, Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.checkers.revision_reads import RevisionReads
 from raftmon.driver.checkers.runner import check_safely
@@ -321,7 +321,7 @@ class Invariants:
     - ``caveat``: what else was not checked in the messages
     """
 
-    name = "invariants"
+    name = INVARIANTS_NAME
 
     connection: sqlite3.Connection
     _: KW_ONLY

@@ -8,7 +8,7 @@ import json
 import orjson
 import pytest
 
-from raftmon.driver.analysis.results.wire import wire_results
+from raftmon.driver.analysis.verdict.wire import wire_results
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome

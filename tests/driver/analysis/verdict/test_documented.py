@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftmon.driver.analysis.results.documented import is_due_to_local_reads, note_documented, note_known_crashes
+from raftmon.driver.analysis.verdict.documented import is_due_to_local_reads, note_documented, note_known_crashes
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome

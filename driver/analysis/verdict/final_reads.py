@@ -14,7 +14,7 @@ from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
 from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import list_lasting_rules
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
-from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.checkers.base import LAST_READS_NAME, Result, Valid
 from raftmon.driver.histories.history import OUTCOMES, History
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.histories.outages import find_answered
@@ -32,8 +32,6 @@ def read_kept_results(folder: RunFolder, names: Sequence[str]) -> list[Result]:
         return [Result.from_json(kept[name]) for name in names if name in kept]
     return []
 
-
-LAST_READS_NAME = "last-reads"
 
 _LAST_READS_ADVICE = (
     "see why the nodes do not serve (nodes/NAME in the run's folder); if the system only needs longer to come back, "

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftmon.driver.analysis.results.verdict import find_isolations, majority_result
+from raftmon.driver.analysis.verdict.majority import find_isolations, majority_result
 from raftmon.driver.checkers.base import Valid
 from tests.driver.checkers.making import FAIL, INFO, history, op
 from tests.support.run_logs import parse_log

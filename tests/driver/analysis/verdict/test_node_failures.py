@@ -3,8 +3,8 @@
 import pytest
 
 from raftmon.adapters.hooks import CRASH, POWER_CUT, SURVIVES
-from raftmon.driver.analysis.results.node_failures import recovery_result
 from raftmon.driver.analysis.results.results import ExitKind, FinalReads, RunFacts
+from raftmon.driver.analysis.verdict.node_failures import recovery_result
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import NEVER
 from raftmon.driver.run.faults.registry import fault_kind

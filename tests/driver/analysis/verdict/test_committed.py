@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.analysis.results.wire import committed_puts, operation_effects, unsaid_operations
+from raftmon.driver.analysis.verdict.wire import committed_puts, operation_effects, unsaid_operations
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.wire.checker import Wire
 from raftmon.driver.histories.history import History

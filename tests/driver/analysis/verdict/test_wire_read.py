@@ -10,8 +10,8 @@ from rich.console import Console
 
 from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.results.verdict import judge_run
-from raftmon.driver.analysis.results.wire import Invariants, new_violations, unread_wire, wire_results
+from raftmon.driver.analysis.verdict.judge import judge_run
+from raftmon.driver.analysis.verdict.wire import Invariants, new_violations, unread_wire, wire_results
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome

@@ -6,11 +6,11 @@ import math
 from collections.abc import Iterator
 
 from raftmon.driver.analysis.messages.source import MONITOR_CONFIG
-from raftmon.driver.analysis.results.experiment import check_experiment, collect_warnings
 from raftmon.driver.analysis.results.live_warnings import NO_PACKETS
 from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import Counters, describe_interventions, is_encrypted
-from raftmon.driver.analysis.results.wire import Invariants, unread_wire, wire_results
+from raftmon.driver.analysis.verdict.experiment import check_experiment, collect_warnings
+from raftmon.driver.analysis.verdict.wire import Invariants, unread_wire, wire_results
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.history import History

@@ -6,7 +6,7 @@ import contextlib
 
 import pytest
 
-from raftmon.driver.analysis.results.final_log import find_final_terms
+from raftmon.driver.analysis.verdict.final_log import find_final_terms
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from tests.monitor.raft.wire import message
 

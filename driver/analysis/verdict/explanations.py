@@ -1,0 +1,48 @@
+"""Finds the cause of each anomaly that the checks have found."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from raftmon.driver.analysis.account.reading import read_raft_of_run
+from raftmon.driver.analysis.anomalies.evidence import RECOVERY
+from raftmon.driver.analysis.anomalies.explain import Explanation, explain_results
+from raftmon.driver.analysis.results.rule_outcomes import (
+    describe_changed_data,
+)
+from raftmon.driver.analysis.verdict.documented import is_due_to_local_reads
+from raftmon.driver.analysis.verdict.stores import store_words
+from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.histories.history import History
+from raftmon.driver.storage.crashes import list_crashes
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.system_title import read_system
+
+
+def explain_anomalies(
+    folder: RunFolder, results: Sequence[Result], history: History, began_ns: int | None
+) -> list[Explanation]:
+    """Return an explanation for each *invalid* result. Times count from ``began_ns``, or from the first call."""
+    calls = history.columns.call_ns
+    zero_ns = began_ns or (int(calls.min()) if len(calls) else 0)
+    together = read_raft_of_run(folder).overlaps if any(result.valid is Valid.NO for result in results) else ()
+    explanations = explain_results(folder.path, results, history, store_words(folder), zero_ns, together)
+    for position, explanation in enumerate(explanations):
+        if explanation.checker == RECOVERY and (crashes := list_crashes(folder)):
+            explanations[position] = replace(explanation, blame="; ".join(crashes))
+
+    # Beside any other anomaly, a read that seems stale may show a lost write.
+    if explanations and all(is_due_to_local_reads(result, history) for result in results if result.valid is Valid.NO):
+        blame = f"{read_system(folder.path)} answers reads without a quorum, so a stale read is not a server bug"
+        explanations = [replace(stale, blame=blame, has_cause=True, known="", known_bugs=()) for stale in explanations]
+
+    # A server has to survive lost messages and crashes. It cannot defend itself against false messages.
+    changes = describe_changed_data(folder.counters())
+    if not changes:
+        return explanations
+    blame = (
+        f"{'; '.join(changes)}. Consensus assumes that messages arrive unchanged, so this shows no bug of the server "
+        "unless it also happens without the rule"
+    )
+    return [replace(explanation, blame=blame, known="", rule_only=False) for explanation in explanations]

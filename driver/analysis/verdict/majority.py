@@ -1,0 +1,139 @@
+"""Checks that no leader acknowledged a write while it was cut off from all other nodes."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict
+from typing import Any, NamedTuple
+
+from raftmon.driver.analysis.anomalies.evidence import MAJORITY
+from raftmon.driver.checkers.base import Counterexample, Result, Valid
+from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History
+from raftmon.driver.histories.operation import Operation
+from raftmon.setup.util.events import MemberChanged
+from raftmon.setup.util.run_log import RunLog
+
+_WRITES = ("write", "cas", "add", "append", "enqueue", "delete")
+_REPORT_DELAY_NS = 1_500_000_000
+"""Nodes report the leader every half second, so a report soon after a response is valid for the response, too."""
+_SHOWN = 5
+
+
+class Isolation(NamedTuple):
+    """A time in which every packet between a node and each other one was lost (CLOCK_MONOTONIC)."""
+
+    node: str
+    start_ns: int
+    stop_ns: int
+
+
+def majority_result(
+    history: History,
+    plan: Mapping[str, Any],
+    monitor: Mapping[str, Any] | None,
+    log: RunLog,
+    *,
+    raft: bool = False,
+    removed_ns: int = NEVER,
+) -> list[Result]:
+    """Return a result if a leader acknowledged writes while it was cut off from all other nodes.
+
+    A write counts if it was called and acknowledged during the cut, and the node reported all that time that it leads.
+    ``plan`` is the content of config.json, ``monitor`` that of monitor.json. ``raft`` is whether the nodes replicate a
+    log by Raft messages. The result is *unknown* if they do not, and if the adapter does not define whether the system
+    needs a majority (``AdapterHooks.needs_majority``). ``removed_ns`` is when a message first removed a member.
+
+    No correct leader can do this: the write's entry did not exist before the cut, and no other node got it before the
+    response. But is the leader alone never a majority? It is if the others were removed, and a new member may be a node
+    that the cut spares. So only writes before the first change of members count, and later ones get a caveat.
+    Could a client have turned to another node? The history then names that node, and the write does not count.
+    """
+    nodes = list(plan.get("nodes") or ())
+    needs_majority = plan.get("needs_majority")
+    began_ns = plan.get("began_ns") or 0
+    if len(nodes) < 2 or needs_majority is False:
+        return []
+
+    changed_ns = min([removed_ns, *(change.time_ns for change in log.select(MemberChanged))])
+    if any(fault.started.changes_members for fault in log.faults):
+        changed_ns = 0  # a user's fault may have changed them long before it reported that
+
+    cuts = [*((monitor or {}).get("rule_windows") or ()), *map(asdict, log.sender_cuts)]
+    caveats = []
+    for isolation in find_isolations(nodes, cuts):
+        # A follower may forward writes, so only those count after which the node still claimed to lead.
+        leadership = log.find_leadership(isolation.node, isolation.start_ns)
+        if leadership is None:
+            continue
+        until_ns = leadership.stop_ns or NEVER
+        acknowledged = [
+            write
+            for write in _acknowledged_writes(history, isolation)
+            if (write.return_ns or NEVER) + _REPORT_DELAY_NS < until_ns
+        ]
+        if certain := [write for write in acknowledged if write.end_ns < changed_ns]:
+            return [_report_isolated_leader(isolation, certain, began_ns, is_bug=bool(needs_majority or raft))]
+        if acknowledged:
+            why = f"whether {isolation.node} had a majority during a cut was not checked, because the members changed"
+            caveats = [Result(Valid.YES, MAJORITY, f"valid: {why}")]
+    return caveats
+
+
+def _report_isolated_leader(isolation: Isolation, writes: list[Operation], began_ns: int, *, is_bug: bool) -> Result:
+    """Return the result for writes that an isolated leader acknowledged: *invalid* if ``is_bug``, else *unknown*."""
+    start_s = (isolation.start_ns - began_ns) / 1e9
+    stop_s = (isolation.stop_ns - began_ns) / 1e9
+    count = "a write" if len(writes) == 1 else f"{len(writes):,} writes"
+    reason = (
+        f"{isolation.node} led, reached no other node from {start_s:.1f} s to {stop_s:.1f} s, and acknowledged {count}"
+    )
+    if is_bug:
+        valid = Valid.NO
+        why = "a leader needs a majority"
+        advice = "make sure that every node votes before it counts as ready, and that writes wait for a majority"
+    else:
+        valid = Valid.UNKNOWN
+        why = "whether it needs a majority is not known"
+        advice = "give the adapter needs_majority = True or False (docs/adapters.md)"
+
+    counterexample = Counterexample(tuple(writes[:_SHOWN]), reason, writes[0].key, writes[0].return_ns)
+    details = {**isolation._asdict(), "writes": len(writes)}
+    return Result(valid, MAJORITY, f"{valid.value}: {reason}; {why}", details, counterexample).with_advice(advice)
+
+
+def find_isolations(nodes: Sequence[str], windows: Iterable[Mapping[str, Any]]) -> Iterator[Isolation]:
+    """Yield the times in which a node was cut off from all others, from ``rule_windows`` of monitor.json.
+
+    One direction is enough, because TCP needs acknowledgements. A cut that packets could pass does not count.
+    """
+    changes: defaultdict[int, Counter[frozenset[str]]] = defaultdict(Counter)
+    for window in windows:
+        if not window.get("leaky"):
+            pairs = {frozenset(str(link).split("->")) for link in window["links"]}
+            changes[int(window["start_ns"])].update(pairs)
+            changes[int(window["stop_ns"] or NEVER)].subtract(pairs)
+
+    for node in nodes:
+        cuts: Counter[frozenset[str]] = Counter()
+        since_ns = None
+        for time_ns in sorted(changes):
+            cuts.update(changes[time_ns])
+            is_isolated = all(cuts[frozenset((node, other))] > 0 for other in nodes if other != node)
+            if is_isolated and since_ns is None:
+                since_ns = time_ns
+            elif not is_isolated and since_ns is not None:
+                yield Isolation(node, since_ns, time_ns)
+                since_ns = None
+
+
+def _acknowledged_writes(history: History, isolation: Isolation) -> Iterator[Operation]:
+    """Yield the writes through a node that were called and acknowledged while it was cut off."""
+    columns = history.columns
+    inside = (columns.call_ns >= isolation.start_ns) & (columns.return_ns <= isolation.stop_ns)
+    succeeded = columns.outcome == OUTCOME_OK
+    (rows,) = (inside & succeeded).nonzero()
+    for row in rows.tolist():
+        operation = columns.operation(row)
+        if operation.node == isolation.node and operation.f in _WRITES:
+            yield operation
