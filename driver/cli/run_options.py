@@ -22,10 +22,11 @@ from raftmon.adapters.registry import (
 from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.cli.ignored_options import describe_ignored_in_matrix
 from raftmon.driver.quantities import duration_s, latency_ms, loss_percent
-from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
+from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import join_faults
 from raftmon.driver.run.plan import RunPlan, make_plan, provide
 from raftmon.driver.run.topologies.registry import honour_latency
+from raftmon.driver.storage.config import DEFAULT_FAULTS
 from raftmon.driver.trials.matrix import Cell, Matrix
 from raftmon.driver.workloads.registry import workload_names
 from raftmon.setup.errors import InputError

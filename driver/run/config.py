@@ -4,20 +4,18 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from raftmon.driver.run.clients.plan import ARRIVALS, ClientPlan, connect_timeout_s
-from raftmon.driver.storage.older_runs.config import read_peers
+from raftmon.driver.storage.config import Settings
 from raftmon.driver.storage.private_data import leave_out_arguments
 from raftmon.driver.storage.run_folder import check_name
 from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.setup.errors import InputError
-from raftmon.setup.process.limits import START_S, check_start_timeout
-from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers, check_peers
+from raftmon.setup.process.limits import check_start_timeout
+from raftmon.setup.util.mechanisms import check_peers
 from raftmon.setup.util.secret_variables import list_secrets
-
-DEFAULT_FAULTS = "partial-partition@33%..50%,kill-leader@80%..90%"
 
 MOST_NODES = 64  # of a cluster on one host; a link is a pair of them
 MOST_CLIENTS = 10_000
@@ -26,50 +24,8 @@ MOST_RATE = 1_000_000  # operations a second
 
 
 @dataclass(frozen=True, slots=True)
-class RunConfig:
-    """The user's request. Durations are in seconds, and rates in operations per second of all clients."""
-
-    system: str = "etcd"
-    server: str | None = None
-    nodes: int = 3
-    clients: int = 5
-    client_hosts: int = 1
-    keys: int = 5
-    rate: float | None = None
-    faults: str = DEFAULT_FAULTS
-    duration_s: float = 20.0
-    transparent: bool = False
-    seed: str = "0"
-    name: str | None = None
-    op_timeout_s: float = 2.0
-    workload: str = "register"
-    pin: str | None = None
-    rules: tuple[str, ...] = ()
-    scripts: tuple[str, ...] = ()
-    strict: bool = False
-    monitored: bool = True
-    record: bool = True
-    server_flags: tuple[str, ...] = ()
-    options: dict[str, Any] = field(default_factory=dict)
-    workload_options: tuple[str, ...] = ()
-    arrival: str = "uniform"
-    mtbf_s: float = 5.0
-    topology: str = "simple"
-    link_latency_ms: float = 0.0
-    link_jitter_ms: float = 0.0
-    link_loss_percent: float = 0.0
-    codecs: tuple[str, ...] = ()
-    keep_data: bool = False
-    servers: dict[str, str] = field(default_factory=dict)
-    start_timeout_s: float = START_S
-    leader: str | None = None
-    allow_crash: bool = False
-    rule_options: tuple[str, ...] = ()
-    programs: tuple[str, ...] = ()
-    instances: int | None = None
-    client_timeout_s: float | None = None
-    client_user: str | None = None
-    peers: Peers = DEFAULT_PEERS
+class RunConfig(Settings):
+    """The user's request, checked."""
 
     def __post_init__(self) -> None:
         for option, count, most in (
@@ -164,15 +120,11 @@ class RunConfig:
         return parameters_of(self.workload, self.workload_options, keys=self.keys)
 
     def to_json(self) -> dict[str, Any]:
-        """Return a JSON object for ``from_json``. If this process has a secret, programs lack their arguments."""
+        """Return the settings as a JSON object. If this process has a secret, programs lack their arguments."""
         values = dataclasses.asdict(self)
         return leave_out_arguments(values) if list_secrets() else values
 
     @classmethod
-    def from_json(cls, value: dict[str, Any]) -> RunConfig:
-        """Return the configuration in a run's ``config.json``. Unknown names (of a later version) are left out."""
-        names = {declared.name for declared in dataclasses.fields(cls)}
-        arguments: dict[str, Any] = {
-            name: tuple(item) if isinstance(item, list) else item for name, item in value.items() if name in names
-        }
-        return cls(**{**arguments, "peers": read_peers(value)})
+    def from_settings(cls, settings: Settings) -> RunConfig:
+        """Return the configuration of a recorded run. Raises InputError."""
+        return cls(**{field.name: getattr(settings, field.name) for field in dataclasses.fields(cls)})

@@ -8,11 +8,10 @@ gets the recorded parameters, whatever their current defaults are.
 from __future__ import annotations
 
 import re
-import types
 from collections.abc import Mapping
 from dataclasses import fields, replace
 from pathlib import Path
-from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+from typing import Any
 
 from raftmon.adapters import environment
 from raftmon.adapters.hooks import hooks
@@ -20,8 +19,8 @@ from raftmon.adapters.options import format_system_option
 from raftmon.adapters.registry import SYSTEMS, hide_options
 from raftmon.driver.quantities import plain_number
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.storage.older_runs.config import upgrade_peers
-from raftmon.driver.storage.private_data import ARGUMENTS_LEFT_OUT, read_private_commands
+from raftmon.driver.storage.private_data import read_private_commands
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.repetition import Repetition, read_repetition
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.driver.storage.trust import check_code
@@ -38,15 +37,6 @@ _MAY_RUN_CODE = re.compile(
 )
 """Flags of servers that can start a program, load code or name a file (Redis, MariaDB, Java)."""
 
-PLAN = "plan.json"
-_IMPLIED_IN_OLD_RUNS: Mapping[str, Mapping[str, Any]] = {
-    "lease": {"leases": 1},
-    "lock": {"long": 0.0},
-    "set": {"at_once": 1},
-    "watch": {"slow": 0.0},
-}
-"""Workload -> what a parameter is in runs that were recorded before there was such a parameter, if not its default."""
-
 
 def replayed(folder: RunFolder, *, trusted: bool, has_own_programs: bool = False) -> RunConfig:
     """Return the configuration of the run in ``folder``, including its seed.
@@ -54,35 +44,28 @@ def replayed(folder: RunFolder, *, trusted: bool, has_own_programs: bool = False
     If the caller ``has_own_programs``, it replaces the recorded ones.
     Raises InputError if it is unreadable or invalid, or if it would execute code without ``trusted``.
     """
-    saved = folder.load(CONFIG)
-    values = saved.get("config") if isinstance(saved, dict) else None
-    if not isinstance(values, dict):
-        raise InputError(f"--replay: {folder.path} has no {CONFIG} that can be read: name the folder of a whole run")
+    recording = Recording(folder)
+    try:
+        recording.check_config()
+    except InputError as error:
+        raise InputError(f"--replay: {error}") from error
+    settings = recording.settings
+    if settings.attached:
+        raise InputError(f"--replay: raftmon did not start the cluster of {folder.path}: use raftmon monitor again")
     if repetition := read_repetition(folder):
         raise InputError(_describe_refusal(folder, repetition))
-    if values.get("attached"):
-        raise InputError(f"--replay: raftmon did not start the cluster of {folder.path}: use raftmon monitor again")
+    if not settings.system:
+        raise InputError(f"--replay: {folder.path} has no {CONFIG} that can be read: name the folder of a whole run")
 
     commands = read_private_commands(folder)
-    if commands is not None:
-        values = {**values, "programs": commands}
-
-    where = f"--replay: {folder.path / CONFIG}"
-    hints = get_type_hints(RunConfig)
-    for field in fields(RunConfig):
-        if field.name in values and not _has_type(values[field.name], hints[field.name]):
-            given = str(values[field.name])[:60]
-            raise InputError(f"{where}: {field.name} is {given!r}, which no run of raftmon writes")
-
-    config = RunConfig.from_json(upgrade_peers(values, saved.get("raftmon_version"), folder.read_log))
-    if ARGUMENTS_LEFT_OUT in values and commands is None and not has_own_programs:
+    config = RunConfig.from_settings(settings if commands is None else replace(settings, programs=commands))
+    if settings.arguments_left_out and commands is None and not has_own_programs:
         raise InputError(_ask_for_programs(folder, config))
     code = [each for each in code_of(config) if not (has_own_programs and each in config.programs)]
-    check_code(code, where, trusted=trusted)
+    check_code(code, f"--replay: {folder.path / CONFIG}", trusted=trusted)
     config = _without_callers_environment(config)
-    plan = folder.load(PLAN)
-    parameters = plan.get("workload") if isinstance(plan, dict) else saved.get("workload")
-    return _with_parameters(config, parameters) if isinstance(parameters, Mapping) else config
+    parameters = recording.config.workload
+    return config if parameters is None else _with_parameters(config, parameters)
 
 
 def _ask_for_programs(folder: RunFolder, config: RunConfig) -> str:
@@ -120,10 +103,9 @@ def _with_parameters(config: RunConfig, recorded: Mapping[str, Any]) -> RunConfi
     """Return the configuration with the recorded parameters of the workload, if their defaults have changed."""
     parameters = workload_kind(config.workload).parameters()
     current = {name: parameter.default for name, parameter in parameters.items()} | config.workload_parameters()
-    original = {**_IMPLIED_IN_OLD_RUNS.get(config.workload, {}), **recorded}
     changed = {
         name: value
-        for name, value in original.items()
+        for name, value in recorded.items()
         if name in current and current[name] != value and isinstance(value, str | int | float)
     }
 
@@ -155,23 +137,6 @@ def code_of(config: RunConfig) -> list[str]:
         if name != "server" and not is_sorted:
             settings += value if isinstance(value, list) else [value]
     return code + [setting for setting in settings if isinstance(setting, str) and _MAY_RUN_CODE.search(setting)]
-
-
-def _has_type(value: Any, hint: Any) -> bool:
-    """Whether a JSON value has the type of a RunConfig's field."""
-    if get_origin(hint) in (Union, types.UnionType):
-        return any(_has_type(value, item) for item in get_args(hint))
-    if get_origin(hint) is Literal:
-        return value in get_args(hint)
-    if get_origin(hint) is tuple:
-        return isinstance(value, list) and all(isinstance(item, str) for item in value)
-    if get_origin(hint) is dict:
-        return isinstance(value, Mapping)
-    if hint is float:
-        return isinstance(value, int | float) and not isinstance(value, bool)
-    if hint is int:
-        return isinstance(value, int) and not isinstance(value, bool)
-    return isinstance(value, hint)
 
 
 _OPTIONS = {

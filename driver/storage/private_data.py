@@ -6,10 +6,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import orjson
 
 from raftmon.driver.storage.older_runs.config import cut_program_quotes
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, json_lines, json_object, json_objects
+from raftmon.setup.errors import InputError
 from raftmon.setup.util.format_versions import PRIVATE_RUN_FORMAT, check_format
 from raftmon.setup.util.secret_rule import Secret, find_secrets
 from raftmon.setup.util.secret_variables import has_secret, list_secrets, name_program
@@ -117,11 +119,15 @@ def save_private_commands(folder: RunFolder, programs: Sequence[str]) -> None:
         folder.save(_COMMANDS, {"format": _COMMANDS_FORMAT, "programs": programs})
 
 
-def read_private_commands(folder: RunFolder) -> object:
-    """Return what ``save_private_commands`` has kept, or None. Raises InputError if a newer raftmon wrote it."""
+def read_private_commands(folder: RunFolder) -> tuple[str, ...] | None:
+    """Return what ``save_private_commands`` has kept, or None. Raises InputError if it cannot be used."""
     saved = folder.read(_COMMANDS)
     check_format(folder.path / _COMMANDS, saved.get("format", _COMMANDS_FORMAT), _COMMANDS_FORMAT)
-    return saved.get("programs")
+    try:
+        programs: tuple[str, ...] | None = msgspec.convert(saved.get("programs"), tuple[str, ...] | None)
+    except msgspec.ValidationError as error:
+        raise InputError(f"{folder.path / _COMMANDS} has programs that no run of raftmon writes: {error}") from error
+    return programs
 
 
 def _list_options(folder: RunFolder) -> Iterator[Mapping[str, Any]]:

@@ -13,9 +13,16 @@ from __future__ import annotations
 
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from raftmon.driver.storage.run_folder import RunFolder
+import msgspec
+
+from raftmon.driver.storage.config import Config, StoredSettings
+from raftmon.driver.storage.older_runs.config import upgrade_config
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.setup.errors import InputError
+from raftmon.setup.util.format_versions import RUN_FORMAT
+from raftmon.setup.util.records import convert_intact_parts
 from raftmon.setup.util.run_log import RunLog
 
 if TYPE_CHECKING:
@@ -32,6 +39,31 @@ class Recording:
     def open(cls, path: Path) -> Recording:
         """Return the recording in a run's folder."""
         return cls(RunFolder(path))
+
+    @cached_property
+    def config(self) -> Config:
+        """The content of ``config.json``. Raises InputError if a newer raftmon wrote it."""
+        return convert_intact_parts(self._upgrade_config(), Config, CONFIG)
+
+    @property
+    def settings(self) -> StoredSettings:
+        """The options that the run was given."""
+        return self.config.settings
+
+    def check_config(self) -> None:
+        """Raise InputError if a part of ``config.json`` is damaged. To repeat a run, one needs all of it."""
+        try:
+            msgspec.convert(self._upgrade_config(), Config)
+        except msgspec.ValidationError as error:
+            raise InputError(
+                f"{self.folder.path / CONFIG} has a value that no run of raftmon writes: {error}"
+            ) from error
+
+    def _upgrade_config(self) -> dict[str, Any]:
+        content = self.folder.read(CONFIG)
+        if content.get("format") == RUN_FORMAT:
+            return content
+        return upgrade_config(content, self.folder, lambda: self.log)
 
     @cached_property
     def log(self) -> RunLog:

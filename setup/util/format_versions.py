@@ -14,10 +14,10 @@ import orjson
 
 from raftmon.setup.errors import InputError
 
-RUN_FORMAT = 1
+RUN_FORMAT = 3
 """The format of a run's folder: ``format`` in its ``config.json``."""
 PRIVATE_RUN_FORMAT = 2
-"""The same, but the programs may be only names, which a reader of format 1 would start without their arguments."""
+"""The first format whose programs may be only names. A reader of format 1 would start them without their arguments."""
 
 
 def check_format(path: Path, found: object, known: int) -> int:
@@ -35,10 +35,10 @@ def check_format(path: Path, found: object, known: int) -> int:
 def run_config(path: Path, value: Any) -> Any:
     """Return ``value``, read from a ``config.json``. Raises InputError if a newer raftmon wrote it.
 
-    A configuration without a number has format 1. Runs of tests and explorations have none.
+    A configuration without a number has format 1. Earlier runs of tests and explorations have none.
     """
     if isinstance(value, dict):
-        check_format(path, value.get("format", 1), PRIVATE_RUN_FORMAT)
+        check_format(path, value.get("format", 1), RUN_FORMAT)
     return value
 
 

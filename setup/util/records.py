@@ -7,6 +7,7 @@ converted part by part, and a warning names each part that is left out.
 
 from __future__ import annotations
 
+import dataclasses
 import types
 import typing
 import warnings
@@ -60,12 +61,10 @@ def _list_part_types(value: Any, declared: Any) -> dict[Any, Any]:
         return dict.fromkeys(range(len(value)), arguments[0])
     if isinstance(value, dict) and origin is dict:
         return dict.fromkeys(value, arguments[1])
-    if (
-        isinstance(value, dict)
-        and origin is None
-        and isinstance(declared, type)
-        and issubclass(declared, msgspec.Struct)
-    ):
-        fields = msgspec.structs.fields(declared)
-        return {field.encode_name: field.type for field in fields if field.encode_name in value}
-    return {}
+    if not isinstance(value, dict) or origin is not None or not isinstance(declared, type):
+        return {}
+    if issubclass(declared, msgspec.Struct):
+        field_types = {field.encode_name: field.type for field in msgspec.structs.fields(declared)}
+    else:
+        field_types = typing.get_type_hints(declared) if dataclasses.is_dataclass(declared) else {}
+    return {name: field_type for name, field_type in field_types.items() if name in value}

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 from unittest import mock
 from urllib.parse import quote, quote_plus
 
+import msgspec
 import pytest
 
 from raftmon.adapters import secret_options
@@ -247,7 +248,7 @@ def test_an_undeclared_secret_reaches_only_the_adapter_and_a_replay_needs_it(set
     assert "Zq81" not in str([plan.to_json(), printed, hide_in_command(options_of(config))])
     assert ("pre-vote" in str(settings)) == ("pre-vote" in str(plan.to_json()))
 
-    recorded = RunConfig.from_json(json.loads(plan.to_bytes())["config"]).adapter_options()
+    recorded = msgspec.convert(json.loads(plan.to_bytes())["config"], RunConfig).adapter_options()
     assert reveal_secrets(adapter, recorded) == config.adapter_options()
     variable, *_ = list_secrets()
     del os.environ[variable]

@@ -26,6 +26,7 @@ from tests.stored.samples import unpacked
 HERE = Path(__file__).parent
 SHRUNK = HERE / "scenarios" / "shrunk_by_c6a31c0a.py"
 COMPARISON = HERE / "formats" / "compare-matrix.json"
+OLD_SETTINGS = {name: value for name, value in RunConfig().to_json().items() if name != "peers"}
 
 
 def save_run(store, saved):
@@ -48,14 +49,14 @@ def test_a_new_run_is_replayed_with_its_own_kill(tmp_path, peers):
 
 @pytest.mark.parametrize(("release", "peers"), [("1.2.0", "resets"), ("1.3.0", "silence")])
 def test_the_kill_of_an_old_rule_is_that_of_its_release(tmp_path, release, peers):
-    run = save_run(tmp_path, {"config": {"rules": ["kill n1"]}, "raftmon_version": release})
+    run = save_run(tmp_path, {"config": {**OLD_SETTINGS, "rules": ["kill n1"]}, "raftmon_version": release})
     act = {"node": "n1", "what": "killed", "rule": "r1", "packet_ns": 1, "done_ns": 2}
     run.events.write_text(json.dumps({"event": "node-killed-by-rule", "time_ns": 2, **act}) + "\n")
     assert replayed(run, trusted=False).peers == peers
 
 
 def test_an_unknown_kill_is_refused(tmp_path):
-    with pytest.raises(InputError, match="peers is 'loud'"):
+    with pytest.raises(InputError, match=r"'loud'.*config\.peers"):
         replayed(save_run(tmp_path, {"config": {"peers": "loud"}}), trusted=False)
 
 

@@ -2,11 +2,13 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
 import orjson
 import pytest
 
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.run.config import RunConfig
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.setup.errors import InputError
 
 
@@ -40,4 +42,4 @@ def test_what_cannot_be_run_is_refused(change: dict[str, Any], words: str):
 
 def test_a_configuration_comes_back_from_its_json():
     config = RunConfig(rules=("n1->n2 drop",), options={"lies": ["stale-read"]}, rate=100.0)
-    assert RunConfig.from_json(orjson.loads(orjson.dumps(config.to_json()))) == config
+    assert RunConfig.from_settings(msgspec.json.decode(orjson.dumps(config.to_json()), type=StoredSettings)) == config

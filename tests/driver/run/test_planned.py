@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Any
 
+import msgspec
 import pytest
 
 from raftmon.adapters.registry import system
@@ -70,5 +71,5 @@ def test_what_cannot_be_run_is_refused_before_anything_starts(changes: dict[str,
 
 def test_a_configuration_survives_its_json():
     config = RunConfig(workload="set", workload_options=("size=9",), topology="wan", mtbf_s=2.0, arrival="poisson")
-    assert RunConfig.from_json(config.to_json()) == config
+    assert msgspec.convert(config.to_json(), RunConfig) == config
     assert config.workload_parameters() == {"size": 9}

@@ -10,6 +10,7 @@ import pytest
 from raftmon.driver.cli import main
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import replayed
+from raftmon.driver.storage.config import update_config
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.errors import InputError
@@ -68,11 +69,11 @@ def test_a_run_without_code_needs_no_trust(tmp_path: Path):
     ],
 )
 def test_a_value_of_another_kind_is_named(values: dict[str, Any], field: str, tmp_path: Path):
-    with pytest.raises(InputError, match=f"{field} is .*no run of raftmon writes"):
+    with pytest.raises(InputError, match=rf"no run of raftmon writes: .*\.config\.{field}"):
         replayed(recorded(tmp_path, **values), trusted=True)
 
 
-@pytest.mark.parametrize("content", [[], {"config": []}, {}, "text"])
+@pytest.mark.parametrize("content", [[], {"config": {}}, {}, "text"])
 def test_a_configuration_that_is_none_is_said(content: Any, tmp_path: Path):
     run = RunFolder.create(tmp_path / "store", "theirs")
     run.save(CONFIG, content)
@@ -108,7 +109,7 @@ def test_the_workload_has_the_parameters_of_the_plan_and_not_todays_defaults(
     workload: str, recorded_parameters: dict[str, Any], options: dict[str, Any], tmp_path: Path
 ):
     run = recorded(tmp_path, workload=workload)
-    run.save("plan.json", {"workload": recorded_parameters})
+    update_config(run, workload=recorded_parameters)
     config = replayed(run, trusted=False)
     assert config.workload_parameters() == {**RunConfig(workload=workload).workload_parameters(), **options}
     assert replayed(recorded(tmp_path, workload=workload), trusted=False).workload_options == ()
@@ -116,5 +117,5 @@ def test_the_workload_has_the_parameters_of_the_plan_and_not_todays_defaults(
 
 def test_a_parameter_that_was_given_and_would_be_another_today_is_given_once(tmp_path: Path):
     run = recorded(tmp_path, workload_options=["reads = 0.4", "writes=0.25"])
-    run.save("plan.json", {"workload": {"reads": 0.7, "gone": 1}})
+    update_config(run, workload={"reads": 0.7, "gone": 1})
     assert replayed(run, trusted=False).workload_options == ("writes=0.25", "reads=0.7")
