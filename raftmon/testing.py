@@ -11,8 +11,8 @@ from typing import Literal, TypeVar, cast
 
 from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Precondition
-from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
 from raftmon.driver.run.applications.instance import Application
+from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
 from raftmon.driver.testing.cluster_fixture import TestCluster

@@ -7,14 +7,13 @@ says, and does not change the history. ``runner.py`` turns its exceptions into *
 from __future__ import annotations
 
 import copy
-import enum
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
 from raftmon.driver.checkers.advice import SAID, Advice
 from raftmon.driver.histories.operation import NamedProcess, Operation
-from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID
+from raftmon.driver.storage.valid import Valid as Valid
 
 if TYPE_CHECKING:  # it imports numpy, which a run does not need while its clients work
     from raftmon.driver.histories.history import History
@@ -45,20 +44,6 @@ If the user did not choose the checker, such a result is unknown (see ``supporte
 """
 
 
-class Valid(enum.StrEnum):
-    """The three verdicts. Their values are the words that are printed."""
-
-    YES = "valid"
-    NO = "invalid"
-    UNKNOWN = "unknown"
-
-    @property
-    def exit_status(self) -> int:
-        """The exit status: 0 for valid, 1 for invalid, 2 for unknown."""
-        return _EXIT_STATUS[self]
-
-
-_EXIT_STATUS = {Valid.YES: EXIT_VALID, Valid.NO: EXIT_INVALID, Valid.UNKNOWN: EXIT_UNKNOWN}
 BY_GRAVITY = (Valid.NO, Valid.UNKNOWN, Valid.YES)
 
 

@@ -9,7 +9,6 @@ from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from raftmon.adapters.hooks import hooks
-from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.analysis.results.outages import read_incidents
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.verdict.documented import has_stale_reads
@@ -20,11 +19,13 @@ from raftmon.driver.checkers.base import TEST_NAME, Result, Valid, combine
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.outages import OUTAGE_MS
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.run.clients.fleet import ClientFleet, FleetStats
+from raftmon.driver.run.clients.fleet import ClientFleet
 from raftmon.driver.run.clients.plan import ClientPlan, connect_timeout_s
 from raftmon.driver.run.cluster.restored_keys import clear_workload_keys
 from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.final_reads import ask_stores, read_back
+from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.stored_results import parse_results
 from raftmon.driver.testing.blocks import block
 from raftmon.driver.testing.client_host import stays_on_router

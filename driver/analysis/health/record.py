@@ -8,8 +8,8 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.incidents.record import Incident, tell_incidents
 from raftmon.driver.quantities import counted
+from raftmon.driver.storage.incidents import Incident, tell_incidents
 
 NO_PROBLEM = "no problem found"
 WITHOUT_PACKETS = "the packets are missing, and messages that waited in TCP look like new ones"

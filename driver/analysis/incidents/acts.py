@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets, RaftAccount, Reason
 from raftmon.driver.analysis.faults import ActedFault, InForce
 from raftmon.driver.analysis.incidents.obstacles import NO_END, Obstacle, PeriodIndex, Strength, TimedFact
-from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.analysis.incidents.recovery import find_first_sign
 from raftmon.driver.analysis.messages.links import HARMLESS_NS, SEVERE_NS, LinkHold
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import enumerate_nodes
+from raftmon.driver.storage.incidents import PhaseKind
 from raftmon.monitor.raft.treatment import REMOVALS, RuleEffect
 from raftmon.setup.util.events import NodeDied
 from raftmon.setup.util.mechanisms import Mechanism

@@ -12,12 +12,12 @@ from numpy.typing import NDArray
 
 from raftmon.driver.analysis.account.record import Account
 from raftmon.driver.analysis.incidents.obstacles import WHOLE_CLUSTER, Obstacle, Strength, TimedFact
-from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.checkers.availability.checker import only_reads
 from raftmon.driver.histories.functions import STORING
 from raftmon.driver.histories.history import OUTCOME_OK, Integers
 from raftmon.driver.histories.outage import Outage
 from raftmon.driver.histories.outages import OUTAGE_MS, Requests
+from raftmon.driver.storage.incidents import PhaseKind
 
 _LEAST_REFUSALS = 10  # fewer in a row may be conflicts
 

@@ -21,11 +21,11 @@ from raftmon.driver.analysis.incidents.obstacles import (
     find_strongest,
     list_causes,
 )
-from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.analysis.incidents.recovery import cite_victory
 from raftmon.driver.analysis.messages.links import SEVERE_NS
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted, enumerate_nodes, enumerated
+from raftmon.driver.storage.incidents import PhaseKind
 from raftmon.setup.util.events import Status
 from raftmon.setup.util.mechanisms import Mechanism
 

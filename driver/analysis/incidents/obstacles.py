@@ -9,10 +9,10 @@ from typing import Generic, NamedTuple, TypeVar
 import numpy as np
 
 from raftmon.driver.analysis.account.bursts import Burst
-from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.analysis.messages.links import LinkHold
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.histories.outages import OUTAGE_MS
+from raftmon.driver.storage.incidents import PhaseKind
 
 OUTAGE_NS = round(OUTAGE_MS * 1e6)
 WHOLE_CLUSTER: frozenset[str] = frozenset()

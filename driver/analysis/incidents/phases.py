@@ -35,10 +35,10 @@ from raftmon.driver.analysis.incidents.obstacles import (
     find_strongest,
     list_causes,
 )
-from raftmon.driver.analysis.incidents.record import Evidence, Incident, Phase, PhaseKind
 from raftmon.driver.analysis.incidents.recovery import cite_victory, list_recoveries
 from raftmon.driver.histories.outage import Outage
 from raftmon.driver.quantities import enumerated
+from raftmon.driver.storage.incidents import Evidence, Incident, Phase, PhaseKind
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _PRECEDENCE = {

@@ -10,8 +10,8 @@ from raftmon.driver.analysis.account.bursts import RESPONSES, Burst, select_betw
 from raftmon.driver.analysis.account.overlaps import QUERY_NS
 from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets, RaftAccount, TcpStall, Tenure
 from raftmon.driver.analysis.incidents.obstacles import NO_END, OUTAGE_NS, Obstacle, Strength, TimedFact, cite
-from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.histories.operation import NEVER
+from raftmon.driver.storage.incidents import PhaseKind
 from raftmon.monitor.raft.message import LEADER_KINDS
 from raftmon.setup.util.events import Status
 

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any
 import orjson
 from markupsafe import Markup, escape
 
-from raftmon.driver.analysis.incidents.record import SHOWN_INCIDENTS, Incident
 from raftmon.driver.escaping import TURNS_DIRECTION, neutral
 from raftmon.driver.quantities import counted, format_duration
+from raftmon.driver.storage.incidents import SHOWN_INCIDENTS, Incident
 from raftmon.driver.storage.index import LIKE
 
 if TYPE_CHECKING:

@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
-from raftmon.driver.analysis.incidents.record import Incident, tell_incidents
 from raftmon.driver.analysis.results.outages import recall_incidents
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.checkers.anomalies import find_repeats
@@ -31,6 +30,7 @@ from raftmon.driver.checkers.wire.checker import Wire, describe_unseen
 from raftmon.driver.quantities import counted, enumerate_nodes
 from raftmon.driver.storage.crashes import KNOWN_CRASH, list_crashes
 from raftmon.driver.storage.damage import DamageGuard
+from raftmon.driver.storage.incidents import Incident, tell_incidents
 from raftmon.driver.storage.repetition import make_fault_namer
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import CheckerRow, ExplanationRow, StoredResults

@@ -11,13 +11,13 @@ from raftmon.driver.analysis.account.record import MOMENT_NS, TRIPS_PER_CALL, Ac
 from raftmon.driver.analysis.account.tenures import list_reported_tenures
 from raftmon.driver.analysis.incidents.clients import find_refused_writes, read_waiting
 from raftmon.driver.analysis.incidents.phases import Investigation
-from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind, order_incidents
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.outages import OUTAGE_MS, read_requests
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.damage import DamageGuard
+from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind, order_incidents
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import OutageRow, StoredResults
 from raftmon.monitor.raft.database.reading import open_if_readable

@@ -11,10 +11,10 @@ from typing import Any, ClassVar, NamedTuple, cast
 from raftmon.adapters.hooks import POWER_CUT
 from raftmon.driver.analysis.account.record import MOMENT_NS
 from raftmon.driver.analysis.faults import ActedFault, InForce, list_faults
-from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted, format_duration
+from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.stored_counters import StoredCounters
 from raftmon.setup.util.events import NodeKilled, RuleSignalled

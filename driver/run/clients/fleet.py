@@ -9,7 +9,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import IO, Any
@@ -18,8 +18,9 @@ import orjson
 
 from raftmon.adapters.hooks import hooks, nodes_needed
 from raftmon.adapters.registry import system
-from raftmon.driver.run.clients.latency import NodeCounts, percentile_ms
+from raftmon.driver.run.clients.latency import percentile_ms
 from raftmon.driver.run.clients.plan import ClientPlan, HostConfig
+from raftmon.driver.storage.client_counts import FleetStats, NodeCounts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.workloads.registry import workload
 from raftmon.setup.errors import InputError, RaftmonError
@@ -147,33 +148,6 @@ def host_configs(topology: Topology, folder: Path, plan: ClientPlan) -> list[Hos
             HostConfig(name, number, len(names), slots, node_by_slot, nodes, str(folder), plan, topology.round_trip_s)
         )
     return configs
-
-
-@dataclass(slots=True)
-class FleetStats:
-    """Operation counts, throughput and latencies of all clients.
-
-    ``ok_per_s``, ``p50_ms`` and ``p99_ms`` cover the last report of each client host (about 0.5 s). All other fields
-    cover the whole run. Latencies are those of ok operations, in ms; None if there were none. ``raised`` is the first
-    unexpected exception of an adapter, with its source location.
-
-    At a fixed rate, latencies count from the planned start. ``unsent`` counts the operations that were still waiting
-    for their client at the end.
-    """
-
-    ok: int = 0
-    fail: int = 0
-    info: int = 0
-    ok_per_s: float = 0.0
-    p50_ms: float | None = None
-    p99_ms: float | None = None
-    all_p50_ms: float | None = None
-    all_p99_ms: float | None = None
-    nodes: dict[str, NodeCounts] = field(default_factory=dict)
-    open: int = 0
-    raised: str = ""
-    unsent: int = 0
-    conflicts: int = 0
 
 
 class ClientFleet:

@@ -28,10 +28,10 @@ from raftmon.adapters.base import Client, Definite, open_client
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.histories.event_writer import EventWriter
-from raftmon.driver.run.clients.latency import NodeCounts
 from raftmon.driver.run.clients.plan import HostConfig
 from raftmon.driver.run.clients.stalls import StallDetector
 from raftmon.driver.run.clients.worker import ClientThread, StartSignal
+from raftmon.driver.storage.client_counts import NodeCounts
 from raftmon.driver.workloads.registry import fit_to_system, workload
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, RaftmonError
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place

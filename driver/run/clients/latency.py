@@ -1,37 +1,11 @@
-"""Counts the clients' results: outcomes by node, and latencies.
-
-Latencies are in logarithmic buckets: 16 per octave, 4% wide.
-"""
+"""Counts the clients' latencies in logarithmic buckets: 16 per octave, 4% wide."""
 
 from __future__ import annotations
 
 import math
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from itertools import accumulate
-
-
-@dataclass(slots=True)
-class NodeCounts:
-    """The results of one node's clients since the start. ``last_ok_ns`` is 0 if no operation has succeeded yet.
-
-    ``conflicts`` are those of ``fail`` that the node has served, such as a refused compare-and-set.
-    """
-
-    ok: int = 0
-    fail: int = 0
-    info: int = 0
-    last_ok_ns: int = 0
-    conflicts: int = 0
-
-    def add(self, other: NodeCounts) -> None:
-        """Add the results of other clients of this node."""
-        self.ok += other.ok
-        self.fail += other.fail
-        self.conflicts += other.conflicts
-        self.info += other.info
-        self.last_ok_ns = max(self.last_ok_ns, other.last_ok_ns)
 
 
 def bucket(latency_ns: int) -> int:

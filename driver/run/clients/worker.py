@@ -21,8 +21,9 @@ from typing import Any, NamedTuple
 from raftmon.adapters.base import Client, Definite, Indefinite
 from raftmon.driver.histories.event_writer import EventWriter, said, why_not_recordable
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.run.clients.latency import NodeCounts, bucket
+from raftmon.driver.run.clients.latency import bucket
 from raftmon.driver.run.clients.plan import HostConfig, arrivals_ns
+from raftmon.driver.storage.client_counts import NodeCounts
 from raftmon.driver.workloads.base import Call, OperationResult, Workload, hooks, slot_random
 from raftmon.driver.workloads.registry import check_client, leave_out
 from raftmon.setup.errors import InputError

@@ -8,9 +8,9 @@ import psutil
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run import runner
-from raftmon.driver.run.clients.fleet import FleetStats
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.storage import run_folder
+from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.run_folder import FACTS, RESULTS, find_run
 
 

@@ -20,7 +20,7 @@ from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.sight import Sight
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, PROMPT_S, RELAPSE_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
-from raftmon.driver.analysis.incidents.record import Incident, PhaseKind
+from raftmon.driver.storage.incidents import Incident, PhaseKind
 from raftmon.setup.util.numeric_order import sort_numerically
 
 

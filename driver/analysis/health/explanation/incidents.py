@@ -15,9 +15,9 @@ from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.visibility.timing import RETRY_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.incidents.phases import Investigation
-from raftmon.driver.analysis.incidents.record import Incident, order_incidents
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.histories.outage import Outage
+from raftmon.driver.storage.incidents import Incident, order_incidents
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.numeric_order import sort_numerically
 

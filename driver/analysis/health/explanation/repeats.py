@@ -10,7 +10,7 @@ from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.condition import Assessment, find_course
 from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
-from raftmon.driver.analysis.incidents.record import Incident, PhaseKind
+from raftmon.driver.storage.incidents import Incident, PhaseKind
 from raftmon.setup.util.events import NodeDied
 
 _DEFECTS = (Cause.NO_ENTRIES, Cause.ALARM)

@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.analysis.account.reading import list_freezes
 from raftmon.driver.analysis.faults import ActedFault, read_faults
-from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.results.outages import recall_incidents
+from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.bottleneck import BottleneckWords, describe_bottleneck, get_bottleneck
 from raftmon.setup.util.run_log import RunLog

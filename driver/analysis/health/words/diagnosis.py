@@ -18,8 +18,8 @@ from raftmon.driver.analysis.health.words.fields import collect_fields
 from raftmon.driver.analysis.health.words.findings import describe_symptom, write_finding, write_remarks
 from raftmon.driver.analysis.health.words.headline import write_headline
 from raftmon.driver.analysis.health.words.quantities import format_period, format_time_of_day
-from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.quantities import counted, enumerate_nodes, enumerated
+from raftmon.driver.storage.incidents import Incident
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _WORST_FIRST = (ClusterHealth.NO_QUORUM, ClusterHealth.DEGRADED, ClusterHealth.UNKNOWN, ClusterHealth.HEALTHY)

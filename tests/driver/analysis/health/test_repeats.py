@@ -8,9 +8,9 @@ import pytest
 from raftmon.driver.analysis.health import diagnose
 from raftmon.driver.analysis.health.explanation.condition import assess
 from raftmon.driver.analysis.health.explanation.repeats import find_repeats
-from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.cli import main
+from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
 from raftmon.driver.storage.recording import Recording
 from tests.tools.soak_verdicts.recorded import unpack
 

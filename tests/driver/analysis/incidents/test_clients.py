@@ -6,12 +6,12 @@ import pytest
 
 from raftmon.driver.analysis.account.record import Account, Packets
 from raftmon.driver.analysis.faults import ActedFault, CutPeriod
-from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.analysis.messages.links import Contact
 from raftmon.driver.analysis.results import outages
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage import shared_copy
+from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import ClientsStalled, NodeKilled, NodeStarted, Status
 from raftmon.setup.util.mechanisms import Mechanism

@@ -8,11 +8,11 @@ from raftmon.driver.analysis.account.record import Account, Packets, TcpStall
 from raftmon.driver.analysis.account.words import describe_election, describe_refusals
 from raftmon.driver.analysis.faults import ActedFault, CutPeriod, InForce, list_faults
 from raftmon.driver.analysis.incidents.phases import Investigation
-from raftmon.driver.analysis.incidents.record import Incident, PhaseKind, tell_incidents
 from raftmon.driver.analysis.messages.links import Contact, LinkHold
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outage import Outage
+from raftmon.driver.storage.incidents import Incident, PhaseKind, tell_incidents
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.treatment import RuleEffect

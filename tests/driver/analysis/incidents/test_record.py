@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind, rank_incidents
+from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind, rank_incidents
 
 
 def make_incident(node, start_s, length_s, kind=PhaseKind.FAULT, text="cut n1<->n2", causes=("cut",)):

@@ -6,7 +6,6 @@ import pytest
 
 from raftmon.driver.analysis.account.record import Account, Packets, RaftAccount, Role, RoleChange, TcpStall, Tenure
 from raftmon.driver.analysis.faults import ActedFault, CutPeriod, list_faults, read_faults
-from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
 from raftmon.driver.analysis.report.timeline import _bin_operations
 from raftmon.driver.analysis.results import outages
 from raftmon.driver.analysis.results.results import RunFacts
@@ -15,6 +14,7 @@ from raftmon.driver.analysis.timeline import _list_cuts
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation, Outcome
 from raftmon.driver.histories.outages import read_requests
+from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import ClientsStalled, NodeStarted, NodeStopped, RuleSignalled
 from raftmon.setup.util.run_log import RunLog

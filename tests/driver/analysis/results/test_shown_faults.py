@@ -5,10 +5,10 @@ import re
 
 import pytest
 
-from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.analysis.results.shown_faults import list_shown_faults, total_faults
 from raftmon.driver.cli import main
+from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
 from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.events import NodeKilled, NodeStarted, RuleSignalled
 from raftmon.setup.util.run_log import RunLog

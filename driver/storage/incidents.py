@@ -8,6 +8,8 @@ from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from typing import Any
 
+import msgspec
+
 from raftmon.driver.histories.outage import Outage
 from raftmon.driver.quantities import counted, enumerated, format_duration
 
@@ -166,10 +168,7 @@ class Incident(Outage):
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> Incident:
         """Return the incident of ``to_json``. Raises KeyError, TypeError or ValueError for other content."""
-        phases = tuple(map(_read_phase, row["phases"]))
-        outage = {name: row[name] for name in ("node", "start_s", "end_s", "at_least", "of_clients")}
-        outage["of_writes"] = row.get("of_writes", False)
-        return cls(**outage, phases=phases, remarks=tuple(row.get("remarks", ())), only_asked=row.get("only_asked"))
+        return msgspec.convert(row, cls)
 
 
 def _shorten(phases: Sequence[Phase], of_cluster: Sequence[Phase]) -> list[Phase]:
@@ -200,12 +199,6 @@ def _extend(line: Phase, phase: Phase) -> Phase:
 
 def _format_phase(phase: Phase) -> dict[str, Any]:
     return {**asdict(phase), "ms": phase.ms, "parts": list(map(_format_phase, phase.parts))}
-
-
-def _read_phase(row: Mapping[str, Any]) -> Phase:
-    evidence = tuple(Evidence(**each) for each in row.get("evidence", ()))
-    phase = Phase(PhaseKind(row["kind"]), row["start_s"], row["end_s"], row["text"], tuple(row["causes"]), evidence)
-    return replace(phase, labels=dict(row.get("labels", {})), parts=tuple(map(_read_phase, row.get("parts", ()))))
 
 
 def order_incidents(incidents: Iterable[Incident]) -> list[Incident]:
