@@ -19,7 +19,9 @@ import msgspec
 
 from raftmon.driver.storage.config import Config, StoredSettings
 from raftmon.driver.storage.older_runs.config import upgrade_config
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.older_runs.results import upgrade_content
+from raftmon.driver.storage.results import Results
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.format_versions import RUN_FORMAT
 from raftmon.setup.util.records import convert_intact_parts
@@ -64,6 +66,20 @@ class Recording:
         if content.get("format") == RUN_FORMAT:
             return content
         return upgrade_config(content, self.folder, lambda: self.log)
+
+    @cached_property
+    def results(self) -> Results:
+        """The content of ``results.json``. Unless the run ``has_results``, the record is empty and *unknown*."""
+        return convert_intact_parts(upgrade_content(self._results_content, lambda: self.history), Results, RESULTS)
+
+    @property
+    def has_results(self) -> bool:
+        """Whether the run has saved a verdict, or why it failed."""
+        return bool(self._results_content)
+
+    @cached_property
+    def _results_content(self) -> dict[str, Any]:
+        return self.folder.read(RESULTS)
 
     @cached_property
     def log(self) -> RunLog:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Mapping
-from typing import Any
+from collections import Counter
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any
 
+from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.storage.stored_results import (
     CheckerRow,
     ExplanationRow,
@@ -14,6 +16,10 @@ from raftmon.driver.storage.stored_results import (
     StoredResults,
     parse_results,
 )
+from raftmon.setup.errors import InputError
+
+if TYPE_CHECKING:
+    from raftmon.driver.histories.history import History
 
 _ROUNDING_S = 0.001
 _SENTENCE = re.compile(
@@ -56,6 +62,37 @@ def upgrade_results(content: Mapping[str, Any]) -> StoredResults:
     if "notes" not in results and (notes := _find_notes(results)):
         results["notes"] = notes
     return results
+
+
+def upgrade_content(content: Mapping[str, Any], read_history: Callable[[], History]) -> dict[str, Any]:
+    """Return the content of a ``results.json`` or ``facts.json`` of any release with the fields of today's."""
+    results: dict[str, Any] = {**upgrade_results(content), **upgrade_exits(content)}
+    results |= upgrade_results(content)
+    for outage in results.get("outages", ()):
+        outage.setdefault("at_least", False)
+        outage.setdefault("during", {})
+    match results.get("final_reads"):
+        case {"wanted": int(wanted), "made": int(made)} as reads if reads.get("unread") is None:
+            reads["unread"] = _count_unread_keys(wanted, made, read_history)
+    return results
+
+
+def _count_unread_keys(wanted: int, made: int, read_history: Callable[[], History]) -> int:
+    """Return how many final reads no node answered. Every node was asked the same calls once, in the same order."""
+    if made >= wanted:
+        return 0
+    try:
+        reads = [operation for operation in read_history() if operation.process in LAST_READS]
+    except InputError:
+        return wanted - made  # at most
+
+    asked: Counter[str | None] = Counter()
+    answered = set()
+    for read in sorted(reads, key=lambda read: read.call_ns):
+        if read.outcome is Outcome.OK:
+            answered.add(asked[read.node])
+        asked[read.node] += 1
+    return wanted - len(answered)
 
 
 def upgrade_exits(facts: Mapping[str, Any]) -> Mapping[str, Any]:
