@@ -16,6 +16,7 @@ from raftmon.setup.process.limits import free_memory
 from raftmon.setup.topology import CLIENT_NET, Link, Topology
 from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 
+MONITOR_CONFIG_FILE = "monitor-config.json"
 MODES = ("presented", "transparent", "attach")
 
 INJECT_MARK = 0x52414654

@@ -7,21 +7,30 @@ say different things about one run.
 
 So the files have one door. A ``Recording`` reads a file when it is first asked for it, upgrades it in memory to today's
 format, and keeps the record. It is a snapshot: to see what a live run has written since, open a new one.
+
+An attached monitor leaves fewer files, and a capture has only its packets. Their missing records are empty, so the same
+code examines all three. All times of a recording are on one clock (``clock.py``).
 """
 
 from __future__ import annotations
 
+import contextlib
+import sqlite3
+from collections.abc import Mapping
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from raftmon.driver.storage.clock import Zero, find_began_ns, find_wall_offset_ns, find_zero
 from raftmon.driver.storage.config import Config, StoredSettings
+from raftmon.driver.storage.monitor_config import read_monitor_config
 from raftmon.driver.storage.older_runs.config import upgrade_config
 from raftmon.driver.storage.older_runs.results import upgrade_content
 from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.monitor.config import MonitorConfig, names_by_address
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.format_versions import RUN_FORMAT
 from raftmon.setup.util.records import convert_intact_parts
@@ -30,17 +39,38 @@ from raftmon.setup.util.run_log import RunLog
 if TYPE_CHECKING:
     from raftmon.driver.histories.history import History
 
+NO_FOLDER = RunFolder(Path("/nonexistent"))
+"""The folder of a capture or of a lone database. It has no file, so each record of a run is empty."""
+
 
 class Recording:
-    """The records of one run. Each is read once."""
+    """The records of a run, an attached monitor, a capture or a message database. Each is read once."""
 
-    def __init__(self, folder: RunFolder) -> None:
+    def __init__(
+        self,
+        folder: RunFolder = NO_FOLDER,
+        *,
+        database: Path | None = None,
+        capture: Path | None = None,
+        names: Mapping[str, str] | None = None,
+    ) -> None:
+        """``database``, and the ``capture`` from which it was decoded, replace the folder's messages and packets.
+
+        ``names`` are those that the user gave to addresses.
+        """
         self.folder = folder
+        self.has_folder = folder is not NO_FOLDER
+        self.has_own_messages = database is None
+        self.database = database or folder.messages
+        self._capture = capture
+        self._given_names = names or {}
 
     @classmethod
     def open(cls, path: Path) -> Recording:
-        """Return the recording in a run's folder."""
-        return cls(RunFolder(path))
+        """Return the recording in a folder, or that of a message database. One in a run's folder belongs to the run."""
+        if not path.is_file():
+            return cls(RunFolder(path))
+        return cls(RunFolder(path.parent) if (path.parent / CONFIG).exists() else NO_FOLDER, database=path)
 
     @cached_property
     def config(self) -> Config:
@@ -89,16 +119,71 @@ class Recording:
     @cached_property
     def history(self) -> History:
         """The clients' operations. Raises InputError if they cannot be read."""
-        from raftmon.driver.histories.readers.formats import read_history  # commands that only list runs need no reader
+        from raftmon.driver.histories.history import History  # commands that only list runs need no reader
+        from raftmon.driver.histories.readers.formats import read_history
 
-        return read_history(self.folder.path)
+        return read_history(self.folder.path) if self.has_folder else History(())
+
+    @cached_property
+    def monitor_config(self) -> MonitorConfig:
+        """Whom the monitor watched, and how it decoded their messages."""
+        return read_monitor_config(self.folder.path)
+
+    @cached_property
+    def is_attached(self) -> bool:
+        """Whether ``raftmon monitor`` recorded a cluster that raftmon did not start."""
+        return self.monitor_config.mode == "attach" or self.settings.attached
+
+    @cached_property
+    def names(self) -> dict[str, str]:
+        """The name of the node or client host at each ``IP`` or ``IP:port``, as the run or the user gave it."""
+        return {**names_by_address(self.monitor_config.hosts), **self._given_names}
+
+    @cached_property
+    def capture(self) -> Path | None:
+        """The file of the packets, or None if there is none that can be read."""
+        from raftmon.monitor.packets.capture_reader import is_capture  # slow to import
+
+        if not self.has_own_messages:
+            return self._capture
+        return self.folder.packets if is_capture(self.folder.packets) else None
+
+    @cached_property
+    def messages(self) -> sqlite3.Connection:
+        """The message database, which is empty if none was recorded. Raises InputError if it cannot be opened."""
+        return self.open_messages()
+
+    @cached_property
+    def has_messages(self) -> bool:
+        """Whether a message database was recorded, and can be opened. A query may still meet a damaged page."""
+        with contextlib.suppress(InputError, sqlite3.Error):
+            return self.database.exists() and self.messages is not None
+        return False
+
+    def open_messages(self) -> sqlite3.Connection:
+        """Return a further connection like ``messages``, for a reader that adds temporary tables or views to it."""
+        from raftmon.monitor.raft.database.reading import open_empty, open_store  # imports the codecs
+
+        if self.has_own_messages and not self.database.exists():
+            return open_empty(self.wall_offset_ns)
+        return open_store(self.database, self.wall_offset_ns)
 
     @cached_property
     def began_ns(self) -> int | None:
-        """When the clients began (CLOCK_MONOTONIC), or None."""
-        return self.folder.began_ns()
+        """When the clients began, or an attached monitor. None if they have not."""
+        return find_began_ns(self)
 
     @cached_property
+    def zero(self) -> Zero:
+        """The moment that all commands show as second 0, and its name."""
+        return find_zero(self)
+
+    @property
     def zero_ns(self) -> int:
-        """The time that all commands show as second 0 (CLOCK_MONOTONIC)."""
-        return self.folder.zero_ns()
+        """The time of ``zero``."""
+        return self.zero.time_ns
+
+    @cached_property
+    def wall_offset_ns(self) -> int:
+        """What must be added to a time to get UTC."""
+        return find_wall_offset_ns(self)

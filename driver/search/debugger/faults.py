@@ -33,6 +33,7 @@ from raftmon.driver.run.faults.worker import FaultRecord, FaultWorkers
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.contents import read_wall_offset_ns
 from raftmon.monitor.raft.database.location import locate_messages
+from raftmon.monitor.raft.database.times import convert_message_times
 from raftmon.monitor.stored_counters import COUNTERS_FILE
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import write_whole, written_whole
@@ -203,12 +204,7 @@ def _move_messages(path: Path, convert: Callable[[int], int]) -> int:
     """Convert the times of the message database. Return the offset from its times to wall time, in ns."""
     with contextlib.closing(sqlite3.connect(path)) as record, record:
         record.row_factory = sqlite3.Row
-        record.create_function("own_time", 1, lambda time_ns: None if time_ns is None else convert(time_ns))
-        for (table,) in record.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall():
-            columns = [row["name"] for row in record.execute(f"PRAGMA table_info({table})")]
-            times = [name for name in columns if name.endswith(_TIMES)]
-            if times:
-                record.execute(f"UPDATE {table} SET " + ", ".join(f"{time} = own_time({time})" for time in times))
+        convert_message_times(record, convert)
         return read_wall_offset_ns(record)
 
 

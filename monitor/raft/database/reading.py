@@ -17,11 +17,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+import orjson
+
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.headers import IPV4_HEADER_BYTES, address_pair, locate_transport
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.location import locate_messages
+from raftmon.monitor.raft.database.times import convert_message_times
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.raft.treatment import parse_treatment
@@ -51,6 +54,9 @@ class LiveConnection(sqlite3.Connection):
             self._last_request_s = now_s
             want(self.folder)
         return super().execute(sql, parameters)
+
+    def __del__(self) -> None:
+        self.close()  # a reader has nothing to commit, so its owner need not close it
 
 
 SCHEMA_VERSION = 3
@@ -113,6 +119,7 @@ INDEXES = """
 CREATE INDEX entries_key ON entries(key);
 """
 _COMPUTED_ACTION = "CASE WHEN verdict IS NOT NULL THEN action_of(verdict) END"  # for schema 1
+_HAS_UTC = """SELECT 1 FROM meta WHERE key = 'clock' AND value = '"utc"'"""
 
 
 def open_messages(path: Path) -> contextlib.closing[sqlite3.Connection]:
@@ -130,17 +137,31 @@ def open_if_readable(path: Path) -> Iterator[sqlite3.Connection | None]:
         yield connection
 
 
-def open_empty() -> sqlite3.Connection:
-    """Return a database without messages, in memory and on a capture's clock."""
-    connection = sqlite3.connect(":memory:")
-    connection.row_factory = sqlite3.Row
-    connection.executescript(f"""{TABLES} INSERT INTO meta VALUES ('clock', '"utc"')""")
+def open_empty(wall_offset_ns: int = 0) -> sqlite3.Connection:
+    """Return a finished database without messages, in memory. ``wall_offset_ns`` leads from its clock to UTC."""
+    connection = _connect(":memory:")
+    connection.executescript(TABLES)
+    _set_meta(connection, schema_version=SCHEMA_VERSION, finished=True, wall_offset_ns=wall_offset_ns)
     return connection
 
 
-def open_store(path: Path) -> sqlite3.Connection:
+def _connect(uri: str) -> LiveConnection:
+    # The last reference to a connection may go in any thread.
+    connection = sqlite3.connect(uri, uri=True, factory=LiveConnection, check_same_thread=False)
+    connection.row_factory = sqlite3.Row
+    return connection
+
+
+def _set_meta(connection: sqlite3.Connection, **values: object) -> None:
+    with connection:
+        rows = [(key, orjson.dumps(value).decode()) for key, value in values.items()]
+        connection.executemany("INSERT OR REPLACE INTO meta VALUES (?, ?)", rows)
+
+
+def open_store(path: Path, wall_offset_ns: int = 0) -> sqlite3.Connection:
     """Return a read-only connection to a ``messages.sqlite``, with access to columns by name.
 
+    ``wall_offset_ns`` leads from a run's clock to UTC. With it, a database that has UTC is read on the run's clock.
     Raises InputError if the file is not such a database, or if a newer raftmon wrote it.
     """
     journal = Path(f"{path}-wal")
@@ -149,9 +170,8 @@ def open_store(path: Path) -> sqlite3.Connection:
     has_no_writer = not os.access(path.parent, os.W_OK) and not (journal.exists() and journal.stat().st_size)
     options = "mode=ro&immutable=1" if has_no_writer else "mode=ro"
     try:
-        connection = sqlite3.connect(f"{path.absolute().as_uri()}?{options}", uri=True, factory=LiveConnection)
+        connection = _connect(f"{path.absolute().as_uri()}?{options}")
         connection.folder = path.parent
-        connection.row_factory = sqlite3.Row
         connection.execute("PRAGMA temp_store = MEMORY")  # to set this later would remove the temporary views
         row = connection.execute("SELECT value FROM meta WHERE key = 'schema_version'").fetchone()
     except sqlite3.Error as error:
@@ -164,7 +184,19 @@ def open_store(path: Path) -> sqlite3.Connection:
         raise InputError(
             f"{path} is not a message database (its {table} is not raftmon's); make one with raftmon decode"
         )
+    if wall_offset_ns and connection.execute(_HAS_UTC).fetchone():
+        return _copy_to_run_clock(connection, wall_offset_ns)
     return connection
+
+
+def _copy_to_run_clock(original: sqlite3.Connection, wall_offset_ns: int) -> sqlite3.Connection:
+    """Return a temporary copy with the run's times. A view could subtract the offset, but could not use the indexes."""
+    copy = _connect("")
+    original.backup(copy)
+    convert_message_times(copy, lambda time_ns: time_ns - wall_offset_ns)
+    _set_meta(copy, clock="monotonic", wall_offset_ns=wall_offset_ns)
+    _adapt_or_find_foreign_table(copy, older=True)
+    return copy
 
 
 @functools.cache
