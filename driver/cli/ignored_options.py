@@ -80,7 +80,7 @@ def _describe_conflicts(plan: RunPlan) -> Iterator[str]:
     if not plan.config.programs and plan.config.op_timeout_s <= _ROUND_TRIPS_PER_CALL * round_trip_s:
         yield f"{latency}, and a call may need {_ROUND_TRIPS_PER_CALL} of them: raise --op-timeout if calls time out"
     if round_trip_s and len(plan.topology.nodes) > 1:
-        _, longest_election_s = traits_of(plan.cluster_plan().adapter).election_timeout_s
+        _, longest_election_s = traits_of(plan.cluster_spec.make_adapter()).election_timeout_s
         if longest_election_s <= 2 * round_trip_s:  # for the pre-vote and the vote
             yield f"{latency}, which may be too long for the servers' election timeout: raise it if no leader lasts"
 

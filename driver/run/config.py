@@ -7,7 +7,7 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
-from raftmon.driver.run.clients.plan import ARRIVALS, ClientPlan, connect_timeout_s
+from raftmon.driver.run.spec import ARRIVALS, LoadSpec
 from raftmon.driver.storage.config import Settings
 from raftmon.driver.storage.private_data import leave_out_arguments
 from raftmon.driver.storage.run_folder import check_name
@@ -97,20 +97,18 @@ class RunConfig(Settings):
             options["server_flags"] = list(self.server_flags)
         return options
 
-    def client_plan(self) -> ClientPlan:
-        """Return the clients' plan. Raises InputError."""
-        return ClientPlan(
-            system=self.system,
-            slots=self.clients,
-            seed=self.seed,
-            options=self.adapter_options(),
+    def to_load(self) -> LoadSpec:
+        """Return the spec of the load. Raises InputError."""
+        return LoadSpec(
             workload=self.workload,
             parameters=self.workload_parameters(),
+            seed=self.seed,
+            clients=self.clients,
+            pin=self.pin,
             rate=self.rate,
             arrival=self.arrival,
             op_timeout_s=self.op_timeout_s,
-            pin=self.pin,
-            connect_timeout_s=connect_timeout_s(self.start_timeout_s),
+            duration_s=self.duration_s,
         )
 
     def workload_parameters(self) -> dict[str, Any]:

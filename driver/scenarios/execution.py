@@ -10,8 +10,8 @@ from typing import Any
 from raftmon.adapters.registry import with_servers
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
 from raftmon.driver.analysis.verdict.judge import explain_run
-from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
-from raftmon.driver.run.cluster.plan import ClusterPlan
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, Play
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, PlayResult
 from raftmon.driver.scenarios.scenario import CouldNotSetUp
@@ -89,7 +89,7 @@ class ScenarioExecution:
     def _play(self, folder: RunFolder) -> PlayResult:
         """Start the scenario's cluster, run its ``play`` function on it, and stop the cluster."""
         request = self.request
-        with Cluster.create(self._plan_cluster(), folder) as cluster:
+        with Cluster(self._plan_cluster(), folder) as cluster:
             stage = Stage(self.scenario, cluster, request.seed, self._loaded.folder, on_control=request.is_control)
             with contextlib.closing(stage):
                 ending = call_play(self._loaded.play, stage)
@@ -100,7 +100,7 @@ class ScenarioExecution:
             return PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=untested, mistake=False)
         return ending
 
-    def _plan_cluster(self) -> ClusterPlan:
+    def _plan_cluster(self) -> ClusterSpec:
         """Return the cluster that the scenario declares, with the server version and seed of this attempt."""
         scenario = self.scenario
         adapter_options = dict(scenario.options)
@@ -108,7 +108,10 @@ class ScenarioExecution:
             adapter_options.update(scenario.control_options)
         adapter_options, node_servers = with_servers(scenario.system, self.request.server, adapter_options)
 
-        options = ClusterOptions(
+        return ClusterSpec.star(
+            scenario.nodes,
+            scenario.client_hosts,
+            scenario.spares,
             seed=self.request.seed,
             disks=scenario.disks,
             client_traffic=scenario.client_traffic,
@@ -122,7 +125,6 @@ class ScenarioExecution:
             leader=scenario.leader,
             peers=self.request.peers,
         )
-        return ClusterPlan.star(options, scenario.nodes, scenario.client_hosts, scenario.spares)
 
     def run_config(self) -> dict[str, Any]:
         """Return the fields of a run's configuration that the checkers read."""

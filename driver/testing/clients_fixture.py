@@ -20,10 +20,10 @@ from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.outages import OUTAGE_MS
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import ClientFleet
-from raftmon.driver.run.clients.plan import ClientPlan, connect_timeout_s
 from raftmon.driver.run.cluster.restored_keys import clear_workload_keys
 from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.final_reads import ask_stores, read_back
+from raftmon.driver.run.spec import LoadSpec
 from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.stored_results import parse_results
@@ -95,21 +95,10 @@ class TestClients:
 
         inner = self._cluster.inner
         parameters |= omit_missing_cas(name, parameters, hooks(inner.adapter).client_class())
-        plan = ClientPlan(
-            system=inner.system,
-            slots=clients,
-            seed=self._seed,
-            options=inner.options.system_options,
-            workload=name,
-            parameters=parameters,
-            rate=rate,
-            op_timeout_s=op_timeout_s,
-            connect_timeout_s=connect_timeout_s(inner.options.start_timeout_s),
-            pin=pin,
-        )
+        load = LoadSpec(name, parameters, self._seed, clients, pin, rate, op_timeout_s=op_timeout_s)
 
         clear_workload_keys(inner, name, parameters)
-        fleet = ClientFleet(inner.topology, inner.folder.path, plan, inner.launch)
+        fleet = ClientFleet(inner.spec, load, inner.folder.path, inner.launch)
         try:
             fleet.start()
             fleet.wait_connected()

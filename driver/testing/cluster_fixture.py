@@ -165,7 +165,7 @@ class TestCluster:
     @property
     def has_initial_rules(self) -> bool:
         """Whether the cluster was started with rules, from the command line or the marker."""
-        return bool(self.inner.options.rules or self.inner.options.scripts)
+        return bool(self.inner.spec.rules or self.inner.spec.scripts)
 
     def seed_choices(self, seed: object) -> None:
         """Draw the following random choices from this seed. The plugin does that before each test."""
@@ -206,7 +206,7 @@ class TestCluster:
         the host, the program or the user does not exist.
         """
         host = resolve_host(self, "cluster.spawn", host, nodes=False, clients=True)
-        env = {"PATH": path_with_tools(self.inner.options.system_options.get("server")), **(env or {})}
+        env = {"PATH": path_with_tools(self.inner.spec.system_options.get("server")), **(env or {})}
         words = parse_command(argv, "cluster.spawn", env["PATH"])
         self.activity.note_program()
         application = self.inner.spawn(InstanceSpec(host, words, env, check, user=find_user(user, "cluster.spawn")))

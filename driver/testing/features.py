@@ -242,7 +242,7 @@ def await_result(cluster: TestCluster, ask: Callable[[], T | None], missing: str
     Raises RuleBroken as soon as a node has crashed, and NotSetUp instead of RuleBroken if a rule of the user hinders.
     """
     inner = cluster.inner
-    patience_s = scale_limit_s(cluster, start_limit_s(inner.options.start_timeout_s))
+    patience_s = scale_limit_s(cluster, start_limit_s(inner.spec.start_timeout_s))
     last_error: Exception | None = None
     watch = RuleWatch(inner.monitor) if error is RuleBroken else None
 

@@ -107,7 +107,7 @@ def mark_if_suspicious(
     The request itself may then have caused its excuse, such as an election. The test fails if every attempt ends so.
     """
     inner = cluster.inner
-    if inner.options.has_user_rules or _find_standing_excuse(cluster, nodes):
+    if inner.spec.has_user_rules or _find_standing_excuse(cluster, nodes):
         return
     if _was_halted(cluster, nodes or list(inner.node_processes), sent_ns) or was_starved(inner):
         return

@@ -11,11 +11,12 @@ import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from xml.etree import ElementTree
 
 import orjson
 
+from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.options import system_option
 from raftmon.adapters.raft_traits import traits_of
@@ -32,9 +33,6 @@ from raftmon.setup.process.python_child import end_with_parent, wait_until_ended
 from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.notices import notify_once
-
-if TYPE_CHECKING:
-    from raftmon.driver.run.cluster.plan import ClusterPlan
 
 SCRIPTS = {
     "sanity": "test_sanity.py",
@@ -137,7 +135,7 @@ def run_scripts(config: ScriptConfig, say: Callable[[str], None], poll: Callable
     from raftmon.driver.testing.deadlines import script_timeout_s
     from raftmon.driver.testing.kept_runs import open_invocation
 
-    adapter = _check_config(config).adapter
+    adapter = _check_config(config)
     if settings := hooks(adapter).server_settings:
         notify_once(settings.describe())
     election_timeout_s = traits_of(adapter).election_timeout_s[1]
@@ -214,8 +212,8 @@ def _run_contract_parts(config: ContractConfig, json_lines: Path, say: Callable[
     return _run_child(monitored) if status == EXIT_VALID else status
 
 
-def _check_config(config: ScriptConfig) -> ClusterPlan:
-    """Install the server, and return a cluster's plan. Raises InputError for what would fail every test."""
+def _check_config(config: ScriptConfig) -> Adapter:
+    """Install the server, and return the system's adapter. Raises InputError for what would fail every test."""
     from raftmon.driver.testing.start import plan_cluster  # it imports pytest, which --help does not need
 
     check_count("--jobs", config.jobs)
@@ -234,7 +232,8 @@ def _check_config(config: ScriptConfig) -> ClusterPlan:
         "rule_option": list(config.rule_options),
         "seed": config.seed,
     }
-    return plan_cluster(options | dict(map(system_option, config.system_options)))
+    _, adapter = plan_cluster(options | dict(map(system_option, config.system_options)))
+    return adapter
 
 
 def _choose_jobs() -> str:

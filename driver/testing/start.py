@@ -15,9 +15,9 @@ from raftmon.adapters.hooks import hooks, record_options
 from raftmon.adapters.raft_traits import traits_of, with_defaults
 from raftmon.adapters.registry import has_registers, system, with_server
 from raftmon.driver.quantities import duration_s
-from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
+from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.options import spoken_codec
-from raftmon.driver.run.cluster.plan import ClusterPlan
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.system_title import list_settings
 from raftmon.driver.testing.observed_cluster import ObservedCluster
@@ -62,7 +62,7 @@ _OWN_FIELDS = ("server", "server_flags")
 IF_POSSIBLE = "if possible"
 """A value of the option ``disks``: a directed test that can also find a bug by a kill starts even without FUSE."""
 _RECORDED_FIELDS = ("system", "seed", "rules", "scripts", "rule_options", "codecs", "disks", "start_timeout_s")
-"""The fields of ClusterOptions that config.json has under the same name."""
+"""The fields of ClusterSpec that config.json has under the same name."""
 _LONGEST_NAME = 100
 
 
@@ -92,8 +92,11 @@ def choose_adapter(options: Mapping[str, Any]) -> tuple[Adapter, dict[str, Any]]
     return adapter, adapter_options
 
 
-def plan_cluster(options: Mapping[str, Any]) -> ClusterPlan:
-    """Check the plugin's options, and return the plan. Any other name is passed to the adapter. Raises InputError."""
+def plan_cluster(options: Mapping[str, Any]) -> tuple[ClusterSpec, Adapter]:
+    """Check the plugin's options, and return the spec with its adapter, which gets any other name.
+
+    Raises InputError.
+    """
     start_s = duration_s(str(options.get("start_timeout", START_S)), "--start-timeout")
     check_start_timeout(start_s)
 
@@ -111,7 +114,12 @@ def plan_cluster(options: Mapping[str, Any]) -> ClusterPlan:
 
     rules = tuple(options.get("rule", ()))
     codecs = tuple(map(whole_path, options.get("codecs", ())))
-    cluster_options = ClusterOptions(
+    spec = ClusterSpec.star(
+        nodes=options["nodes"](adapter) if callable(options["nodes"]) else options["nodes"],
+        client_hosts=options["client_hosts"],
+        spares=options.get("spares", 0),
+        transparent=bool(options.get("transparent")),
+        adapter=adapter,
         seed=str(options["seed"]),
         rules=rules,
         scripts=scripts,
@@ -122,34 +130,25 @@ def plan_cluster(options: Mapping[str, Any]) -> ClusterPlan:
         system_options=record_options(adapter, adapter_options),
         start_timeout_s=start_s,
     )
-    plan = ClusterPlan.star(
-        cluster_options,
-        nodes=options["nodes"](adapter) if callable(options["nodes"]) else options["nodes"],
-        client_hosts=options["client_hosts"],
-        spares=options.get("spares", 0),
-        transparent=bool(options.get("transparent")),
-        adapter=adapter,
-    )
 
     codec = spoken_codec(adapter, codecs)
     if rules:
-        check_rules(rules, plan.topology, codec, tls=hooks(adapter).peers_use_tls)
-    return plan
+        check_rules(rules, spec.topology, codec, tls=hooks(adapter).peers_use_tls)
+    return spec, adapter
 
 
-def _describe(plan: ClusterPlan, given: Mapping[str, Any]) -> dict[str, Any]:
+def _describe(spec: ClusterSpec, given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the content of config.json, with the fields that the checkers read in the folder of a run."""
-    options = plan.options
     config: dict[str, Any] = {
         "workload": "register",
-        **{name: getattr(options, name) for name in _RECORDED_FIELDS},
-        "nodes": len(plan.topology.nodes),
-        "options": {name: value for name, value in options.system_options.items() if name not in _OWN_FIELDS},
-        "client_hosts": len(plan.topology.clients),
-        "spares": len(plan.topology.spares),
-        "server_flags": options.system_options.get("server_flags", ()),
+        **{name: getattr(spec, name) for name in _RECORDED_FIELDS},
+        "nodes": len(spec.topology.nodes),
+        "options": {name: value for name, value in spec.system_options.items() if name not in _OWN_FIELDS},
+        "client_hosts": len(spec.topology.clients),
+        "spares": len(spec.topology.spares),
+        "server_flags": spec.system_options.get("server_flags", ()),
     }
-    if server := options.system_options.get("server"):
+    if server := spec.system_options.get("server"):
         config["server"] = str(server)
 
     # The cluster has further settings, which raftmon has added in order to steer it.
@@ -167,18 +166,18 @@ def prepare_cluster(
 
     Raises InputError, and NoFuse. Ends the test as not applicable if the option ``unless`` rules it out.
     """
-    plan = plan_cluster(options)
+    spec, adapter = plan_cluster(options)
     if options.get("needs_registers") and not has_registers(options["system"]):
         not_applicable("the system has no keys to read and write")
-    if (unless := options.get("unless")) and (reason := unless(plan.adapter)):
+    if (unless := options.get("unless")) and (reason := unless(adapter)):
         not_applicable(reason)
-    if plan.options.disks and (reason := disk.why_not()):
+    if spec.disks and (reason := disk.why_not()):
         raise NoFuse("the nodes got no simulated disks", reason)
 
     name = re.sub(r"[^\w.-]+", "-", f"{script}-{test}")[:_LONGEST_NAME].strip("-")
     folder = folder or RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders
-    folder.save_config(_describe(plan, options))
-    return ObservedCluster.create(plan, folder)
+    folder.save_config(_describe(spec, options))
+    return ObservedCluster(spec, folder, adapter=adapter)
 
 
 @contextmanager

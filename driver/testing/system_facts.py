@@ -46,7 +46,7 @@ def describe_system(cluster: TestCluster) -> SystemFacts:
         cas_creates=declared.cas_creates,
         needs_majority=declared.needs_majority,
         serves_at_first_try=traits_of(inner.adapter).serves_at_first_try,
-        workload=default_workload(inner.options.system),
+        workload=default_workload(inner.spec.system),
         file_warning=inner.file_watch.report.warning or "",
     )
 

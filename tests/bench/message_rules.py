@@ -22,7 +22,7 @@ from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.settings import CLIENT_PORT
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.options import ClusterOptions
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.process import sandbox
 from raftmon.setup.topology import Topology
@@ -82,7 +82,7 @@ def compare_snapshots(rounds: int, megabytes: int) -> None:
         folder = RunFolder.create(
             Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-bench-"))), "run"
         )
-        cluster = stack.enter_context(Cluster(Topology.star(3, 1), adapter, folder, ClusterOptions()))
+        cluster = stack.enter_context(Cluster(ClusterSpec(Topology.star(3, 1)), folder, adapter=adapter))
         leader_name = eventually(cluster.leader, "a leader", PATIENCE_S)
         behind = next(node for node in cluster.topology.node_names() if node != leader_name)
         leader = stack.enter_context(

@@ -38,7 +38,7 @@ def save_run(store, saved):
 def test_an_old_run_is_replayed_with_silence(tmp_path):
     config = replayed(find_run("etcd-kill", unpacked("0340026", tmp_path)), trusted=True)
     assert "--peers silence" in " ".join(options_of(config))
-    assert make_plan(replace(config, system="memory", server=None, faults="none")).cluster_options.peers == "silence"
+    assert make_plan(replace(config, system="memory", server=None, faults="none")).cluster_spec.peers == "silence"
 
 
 @pytest.mark.parametrize("peers", ["resets", "silence"])

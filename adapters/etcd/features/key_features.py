@@ -34,7 +34,7 @@ class KeyFeature(Feature):
         self.watchers = Watchers(cluster, f"{name}/", self.keys.first_revision, self._probe, self.despite_known_bugs)
         self._checked: Occurrence | None = None
         self._checked_revision = 0
-        self.random = Random(f"{cluster.inner.options.seed} {name}")
+        self.random = Random(f"{cluster.inner.spec.seed} {name}")
 
     def _probe(self) -> int:
         """Make events that every watcher selects, and return the last revision."""

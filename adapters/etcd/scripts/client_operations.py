@@ -150,7 +150,7 @@ def checkpoint_leases(session: Session) -> str:
     remaining_s = LEASE_S // 2
     lease = session.ask("LeaseGrant", TTL=LEASE_S).ID
     inner = session.cluster.inner
-    with contextlib.closing(Stage(Scenario(), inner, inner.options.seed)) as stage:
+    with contextlib.closing(Stage(Scenario(), inner, inner.spec.seed)) as stage:
         try:
             propose_checkpoint(stage, session.leader, lease, remaining_s)  # etcd's own comes after five minutes
         except CouldNotSetUp as error:

@@ -118,7 +118,7 @@ def run_rows(session: Session, rows: Sequence[MatrixRow]) -> str:
 
 
 def _run_pairs(health: Health, session: Session) -> str:
-    rows = itertools.starmap(MatrixRow, cover_pairs(DIMENSIONS, MASKING, Random(session.cluster.inner.options.seed)))
+    rows = itertools.starmap(MatrixRow, cover_pairs(DIMENSIONS, MASKING, Random(session.cluster.inner.spec.seed)))
     return run_rows(session, [row for row in rows if row.health is health])
 
 

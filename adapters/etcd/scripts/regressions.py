@@ -47,7 +47,7 @@ def _play(bug: KnownBug, loaded: LoadedScenario, cluster: TestCluster) -> str:
             stage.hand_over(loaded.scenario.leader)
         return loaded.play(stage)
 
-    with contextlib.closing(Stage(loaded.scenario, inner, inner.options.seed)) as stage:
+    with contextlib.closing(Stage(loaded.scenario, inner, inner.spec.seed)) as stage:
         result = call_play(play, stage)
     _require_no_other_crash(bug, cluster)
     with judge.judging():
@@ -59,7 +59,7 @@ def _play(bug: KnownBug, loaded: LoadedScenario, cluster: TestCluster) -> str:
         raise NotSetUp(result["sentence"])
     if not (version := next(filter(bug.affects, versions), "")):
         return f"not shown: {bug.title}"
-    if versions_of(inner.options.system_options):  # it is a release that raftmon has installed
+    if versions_of(inner.spec.system_options):  # it is a release that raftmon has installed
         raise NotSetUp("the scenario did not show the bug, although this version has it")
     return f"not shown, although the release {version} has this bug: {bug.title}"
 

@@ -7,7 +7,7 @@ from raftmon.setup.process.limits import uncollected
 
 with uncollected():
     from raftmon.driver.run.clients.host import run_host
-    from raftmon.driver.run.clients.plan import HostConfig
+    from raftmon.driver.run.clients.host_config import HostConfig
 
 if __name__ == "__main__":
-    sys.exit(run_host(HostConfig.load(Path(sys.argv[1]))))
+    sys.exit(run_host(HostConfig.read(Path(sys.argv[1]))))

@@ -9,7 +9,6 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import IO, Any
@@ -17,20 +16,22 @@ from typing import IO, Any
 import orjson
 
 from raftmon.adapters.hooks import hooks, nodes_needed
-from raftmon.adapters.registry import system
+from raftmon.driver.run.clients.host_config import HostConfig
 from raftmon.driver.run.clients.latency import percentile_ms
-from raftmon.driver.run.clients.plan import ClientPlan, HostConfig
+from raftmon.driver.run.spec import ClusterSpec, LoadSpec
 from raftmon.driver.storage.client_counts import FleetStats, NodeCounts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.workloads.registry import workload
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import UserCodeFailed
+from raftmon.setup.process.limits import start_limit_s
 from raftmon.setup.process.python_child import module_command, wait_until_ended
-from raftmon.setup.topology import NODE_NET, Host, Topology
+from raftmon.setup.topology import NODE_NET, Host
 from raftmon.setup.util.eventlog import EventLog, open_event_log
 from raftmon.setup.util.events import ClientsStalled
 
 _TAIL_BYTES = 4096
+_CONNECT_S = 20.0
 
 
 class HostProcess:
@@ -120,32 +121,53 @@ _BUSY_S = 30.0
 """How much longer the last operations may take on an overloaded machine."""
 
 
-def host_configs(topology: Topology, folder: Path, plan: ClientPlan) -> list[HostConfig]:
-    """Return one configuration per client host. Raises InputError if the plan is impossible.
+def choose_connect_timeout_s(spec: ClusterSpec) -> float:
+    """Return how long clients may wait for their first responses. It grows with the time that nodes have to start."""
+    timeout_s = max(_CONNECT_S, start_limit_s(spec.start_timeout_s) / 3)
+    return spec.topology.allow_for_latency(timeout_s, round_trips=30)
 
-    The plan's slots are distributed evenly over the topology's client hosts, and over the nodes that they use.
+
+def host_configs(spec: ClusterSpec, load: LoadSpec, folder: Path) -> list[HostConfig]:
+    """Return one configuration per client host. Raises InputError if the load is impossible.
+
+    The clients' slots are distributed evenly over the topology's client hosts, and over the nodes that they use.
     """
+    topology = spec.topology
     names = [host.name for host in topology.clients]
-    if not names or plan.slots < len(names):
-        raise InputError(f"{plan.slots} clients on {len(names)} client hosts: every host needs at least one client")
-    adapter = system(plan.system, plan.options)
+    if not names or load.clients < len(names):
+        raise InputError(f"{load.clients} clients on {len(names)} client hosts: every host needs at least one client")
+    adapter = spec.make_adapter()
     if hooks(adapter).one_host and len(names) > 1:
-        raise InputError(f"the system {plan.system} lives inside one client host: use --client-hosts 1")
-    workload(plan.workload, plan.parameters)  # checks the parameters
+        raise InputError(f"the system {spec.system} lives inside one client host: use --client-hosts 1")
+    workload(load.workload, load.parameters)  # checks the parameters
 
     nodes = topology.nodes
     if not nodes:
         if nodes_needed(adapter):
-            raise InputError(f"the system {plan.system} needs at least one node")
+            raise InputError(f"the system {spec.system} needs at least one node")
         nodes = (Host(adapter.name, 0, NODE_NET),)  # for the history; no client connects to it
-    targets = plan.targets([node.name for node in nodes])
+    targets = load.select_nodes([node.name for node in nodes])
 
+    connect_timeout_s = choose_connect_timeout_s(spec)
     configs = []
     for number, name in enumerate(names):
-        slots = list(range(number, plan.slots, len(names)))
+        slots = list(range(number, load.clients, len(names)))
         node_by_slot = {slot: targets[slot % len(targets)] for slot in slots}
         configs.append(
-            HostConfig(name, number, len(names), slots, node_by_slot, nodes, str(folder), plan, topology.round_trip_s)
+            HostConfig(
+                host=name,
+                host_number=number,
+                hosts=len(names),
+                slots=slots,
+                targets=node_by_slot,
+                nodes=nodes,
+                folder=str(folder),
+                load=load,
+                system=spec.system,
+                system_options=spec.system_options,
+                connect_timeout_s=connect_timeout_s,
+                round_trip_s=topology.round_trip_s,
+            )
         )
     return configs
 
@@ -157,12 +179,11 @@ class ClientFleet:
     of the failed host's log. ``close`` never raises.
     """
 
-    def __init__(self, topology: Topology, folder: Path, plan: ClientPlan, launch: Launch) -> None:
+    def __init__(self, spec: ClusterSpec, load: LoadSpec, folder: Path, launch: Launch) -> None:
         self._folder = folder / "clients"
-        connect_timeout_s = topology.allow_for_latency(plan.connect_timeout_s, round_trips=30)
-        self._plan = replace(plan, connect_timeout_s=connect_timeout_s)
+        self._load = load
         self._launch = launch
-        self._configs = host_configs(topology, folder, self._plan)
+        self._configs = host_configs(spec, load, folder)
         self._hosts: list[HostProcess] = []
         self._deadline_ns = 0
 
@@ -189,7 +210,7 @@ class ClientFleet:
 
         The hosts' own timeout is ``connect_timeout_s``. ``check`` is called a few times per second and may raise.
         """
-        limit_s = self._plan.connect_timeout_s + _JOIN_SLACK_S
+        limit_s = self._configs[0].connect_timeout_s + _JOIN_SLACK_S
         deadline = time.monotonic() + limit_s
         self._broadcast({"op": "connect"})
 
@@ -270,7 +291,7 @@ class ClientFleet:
 
         Raises RaftmonError if a host had not finished its work.
         """
-        end_s = self._deadline_ns / 1e9 + self._plan.op_timeout_s + _JOIN_SLACK_S
+        end_s = self._deadline_ns / 1e9 + self._load.op_timeout_s + _JOIN_SLACK_S
         for host in self._hosts:
             host.ended.wait(max(0.1, end_s - time.monotonic()))
             host.check()

@@ -28,7 +28,7 @@ from raftmon.adapters.base import Client, Definite, open_client
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.histories.event_writer import EventWriter
-from raftmon.driver.run.clients.plan import HostConfig
+from raftmon.driver.run.clients.host_config import HostConfig
 from raftmon.driver.run.clients.stalls import StallDetector
 from raftmon.driver.run.clients.worker import ClientThread, StartSignal
 from raftmon.driver.storage.client_counts import NodeCounts
@@ -106,16 +106,16 @@ class _Host:
     def prepare(self) -> None:
         """Make the clients, while the nodes are starting."""
         config = self._config
-        plan = self._config.plan
-        adapter = system(plan.system, plan.options)
+        load = config.load
+        adapter = system(config.system, config.system_options)
         hooks(adapter).use_folder(Path(config.folder))
         with uncollected():
             hooks(adapter).client_class()  # imports its library
 
-        work = workload(plan.workload, plan.parameters)
+        work = workload(load.workload, load.parameters)
         fit_to_system(work, adapter)
 
-        def connect_to(node: Host, timeout_s: float = plan.op_timeout_s) -> Client:
+        def connect_to(node: Host, timeout_s: float = load.op_timeout_s) -> Client:
             return open_client(adapter, node, timeout_s, config.topology)
 
         connect = {node.name: functools.partial(connect_to, node) for node in config.nodes}
@@ -166,7 +166,7 @@ class _Host:
 
     def _wait_for_workers(self) -> None:
         """Handle orders until the workers have ended. An operation that hangs stays open in the history."""
-        grace_ns = int((self._config.plan.op_timeout_s + GRACE_S) * 1e9)
+        grace_ns = int((self._config.load.op_timeout_s + GRACE_S) * 1e9)
         give_up_ns: int | None = None
         while any(worker.is_alive() for worker in self.workers):
             self._poll()
@@ -179,7 +179,7 @@ class _Host:
 
     def _wait_connected(self) -> bool:
         """Wait until all clients are connected. Return False if the host is stopped first. Raises RaftmonError."""
-        give_up_ns = time.monotonic_ns() + int(self._config.plan.connect_timeout_s * 1e9)
+        give_up_ns = time.monotonic_ns() + int(self._config.connect_timeout_s * 1e9)
         while not self._start_signal.stopped:
             self._poll(_SOON_S)
             waiting = [worker for worker in self.workers if not worker.connected.is_set()]
@@ -191,7 +191,7 @@ class _Host:
                 advice = _FIND_THE_LEADER if was_refused else ""
                 raise RaftmonError(
                     f"client host {self._config.host}: {len(waiting)} of {len(self.workers)} clients got no answer in "
-                    f"{self._config.plan.connect_timeout_s:g} s; the first from {first.node}: {first.connect_error}"
+                    f"{self._config.connect_timeout_s:g} s; the first from {first.node}: {first.connect_error}"
                     f"{advice}"
                 )
         return False

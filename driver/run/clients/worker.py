@@ -21,8 +21,8 @@ from typing import Any, NamedTuple
 from raftmon.adapters.base import Client, Definite, Indefinite
 from raftmon.driver.histories.event_writer import EventWriter, said, why_not_recordable
 from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.run.clients.host_config import HostConfig, arrivals_ns
 from raftmon.driver.run.clients.latency import bucket
-from raftmon.driver.run.clients.plan import HostConfig, arrivals_ns
 from raftmon.driver.storage.client_counts import NodeCounts
 from raftmon.driver.workloads.base import Call, OperationResult, Workload, hooks, slot_random
 from raftmon.driver.workloads.registry import check_client, leave_out
@@ -235,7 +235,7 @@ class ClientThread(threading.Thread):
         start_signal: StartSignal,
     ) -> None:
         super().__init__(name=f"slot-{slot}", daemon=True)
-        plan = config.plan
+        load = config.load
         self.slot = slot
         self.node = config.targets[slot]
         self.counts = NodeCounts()
@@ -246,24 +246,24 @@ class ClientThread(threading.Thread):
         self.left_out: list[str] = []
 
         where = {"node": self.node, "host": config.host}
-        self.session = ClientSession(connect[self.node], workload, writer, process=slot, step=plan.slots, where=where)
+        self.session = ClientSession(connect[self.node], workload, writer, process=slot, step=load.clients, where=where)
         self._connect_to_others = [connect_to_node for node, connect_to_node in connect.items() if node != self.node]
         self._connect_patiently: list[Callable[[], Client]] = []
         if config.round_trip_s:
-            timeout_s = config.topology.allow_for_latency(plan.op_timeout_s)
+            timeout_s = config.topology.allow_for_latency(load.op_timeout_s)
             self._connect_patiently = [partial(connect[self.node], timeout_s)]
         self._workload = workload
         self._hooks = hooks(workload)
         self._start_signal = start_signal
 
-        self._plan = workload.slot(slot, plan.slots, slot_random(plan.seed, slot))
+        self._plan = workload.slot(slot, load.clients, slot_random(load.seed, slot))
         self._arrivals: Iterator[int] | None = None
         self._next_due_ns: int | None = None  # of the first operation that has not been sent
         self._mean_gap_ns = math.inf
-        if plan.rate is not None:
-            self._mean_gap_ns = plan.slots / plan.rate * 1e9
-            random = Random(f"{plan.seed}/{slot}/arrivals")
-            self._arrivals = arrivals_ns(plan.arrival, plan.rate, slot, plan.slots, random)
+        if load.rate is not None:
+            self._mean_gap_ns = load.clients / load.rate * 1e9
+            random = Random(f"{load.seed}/{slot}/arrivals")
+            self._arrivals = arrivals_ns(load.arrival, load.rate, slot, load.clients, random)
 
     def run(self) -> None:
         """Run the thread. If raftmon itself fails, ``failure`` has the exception."""

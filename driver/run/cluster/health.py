@@ -65,7 +65,7 @@ def has_lasting_rules(cluster: Cluster) -> bool:
 
 def allow_for_elections(cluster: Cluster, limit_s: float) -> float:
     """Return a limit for a recovery, raised to fit long election timeouts unless the user has set --start-timeout."""
-    if cluster.options.start_timeout_s != START_S:
+    if cluster.spec.start_timeout_s != START_S:
         return limit_s
     return max(limit_s, _RECOVERY_TIMEOUTS * traits_of(cluster.adapter).election_timeout_s[1])
 
@@ -133,7 +133,7 @@ def await_recovery(cluster: Cluster, facts: RunFacts, timeout_s: float, say: Cal
     Call it only when no fault is in force. Rules of the user that have acted are lifted once a quorum serves.
     """
     began_s = time.monotonic()
-    patience_s = allow_for_elections(cluster, cluster.options.start_timeout_s)
+    patience_s = allow_for_elections(cluster, cluster.spec.start_timeout_s)
     facts.health_after = await_quorum(cluster, patience_s, timeout_s, say)
     if facts.health_after:
         if facts.lifted_rules is None and has_lasting_rules(cluster):  # they may keep a node from catching up

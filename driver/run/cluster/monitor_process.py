@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-from raftmon.driver.run.cluster.options import ClusterOptions
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.control.client import MonitorClient, MonitorGone, wait_until_ready
@@ -89,10 +89,10 @@ class MonitorProcess:
     """
 
     def __init__(
-        self, folder: RunFolder, options: ClusterOptions, log: EventLog, on_death: Callable[[], None] = lambda: None
+        self, folder: RunFolder, spec: ClusterSpec, log: EventLog, on_death: Callable[[], None] = lambda: None
     ) -> None:
         self._folder = folder
-        self._options = options
+        self._spec = spec
         self._log = log
         self._on_death = on_death
         self.show: Callable[[str], None] = lambda _line: None
@@ -108,10 +108,10 @@ class MonitorProcess:
     def launch(self, topology: Topology, system: str, *, tls: bool = False, codecs: tuple[str, ...] = ()) -> None:
         """Start the process, which needs no network yet. ``system`` is the system or codec that it decodes.
 
-        ``codecs`` replace those of the options, to add the adapter's settings.
+        ``codecs`` replace those of the spec, to add the adapter's settings.
         """
         path = self._folder.path / "monitor-config.json"
-        config = replace(self._config(topology, system), tls=tls, codecs=codecs or self._options.codecs)
+        config = replace(self._config(topology, system), tls=tls, codecs=codecs or self._spec.codecs)
         path.write_bytes(config.to_json())
 
         self._heartbeats = Heartbeats.new()
@@ -158,13 +158,13 @@ class MonitorProcess:
 
         self._should_run = True
         threading.Thread(target=self._await_death, args=(process,), name="monitor-death", daemon=True).start()
-        for line in self._options.rules:  # triggers are armed before the first node starts
+        for line in self._spec.rules:  # triggers are armed before the first node starts
             if split_waiting(line) is not None:
                 client.add_given(line)
         return client
 
     def _config(self, topology: Topology, system: str) -> MonitorConfig:
-        options = self._options
+        spec = self._spec
         return MonitorConfig.of_topology(
             topology,
             self._folder.path,
@@ -172,20 +172,20 @@ class MonitorProcess:
             wall_ns=time.time_ns(),
             queue=QUEUE_NUM,
             control=str(self._folder.control_socket),
-            seed=options.seed,
+            seed=spec.seed,
             # Rules that wait for a trigger are added once the monitor is ready.
-            rules=tuple(line for line in options.rules if split_waiting(line) is None),
-            setup_rules=options.setup_rules,
-            first_leader=options.leader,
-            scripts=options.scripts,
-            rule_options=options.rule_options,
-            codecs=options.codecs,
-            strict=options.strict,
-            peers=options.peers,
-            record=options.record,
-            decode=system if options.record else None,
+            rules=tuple(line for line in spec.rules if split_waiting(line) is None),
+            setup_rules=spec.setup_rules,
+            first_leader=spec.leader,
+            scripts=spec.scripts,
+            rule_options=spec.rule_options,
+            codecs=spec.codecs,
+            strict=spec.strict,
+            peers=spec.peers,
+            record=spec.record,
+            decode=system if spec.record else None,
             leave_to_kernel=True,
-            wanted_clients=not options.client_traffic,
+            wanted_clients=not spec.client_traffic,
         )
 
     def stop(self) -> None:
@@ -246,7 +246,7 @@ class MonitorProcess:
             how = f"had not moved for {self._hung_s:.0f} s (stopped, starved or hung) and was killed"
         else:
             how = how_it_ended(exit_code)
-        script_names = [Path(script).name for script in self._options.scripts]
+        script_names = [Path(script).name for script in self._spec.scripts]
         blame = f" Your rules run inside it: {', '.join(script_names)}." if script_names else ""
         tail = self._log_file.read_text(errors="replace")[-_TAIL_CHARACTERS:].strip()
         return (

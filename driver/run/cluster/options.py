@@ -1,10 +1,8 @@
-"""The options of a cluster besides its topology and system, with the rules and the codec that follow from them."""
+"""The rules and the codec that follow from a cluster's spec."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from typing import Any
+from collections.abc import Iterable, Sequence
 
 from raftmon.adapters.capabilities import MoveLeader
 from raftmon.adapters.hooks import hooks
@@ -14,55 +12,7 @@ from raftmon.monitor.raft.codecs.table import BUILT_IN, all_codecs, codec_of
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.raft_wire import NAME, names_raft_codec, parse_settings, with_codec, with_half_commits
 from raftmon.setup.plugins.registry import is_file
-from raftmon.setup.process.limits import START_S
-from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 from raftmon.setup.util.notices import notify_once
-
-
-@dataclass(frozen=True, slots=True)
-class ClusterOptions:
-    """How a cluster is monitored, and how its adapter is created.
-
-    - ``rules``: one-line rules in force from the start; ``scripts``: paths of rule files; ``codecs``: paths of codecs
-    - ``setup_rules``: the names of those ``rules`` that are raftmon's own, for ``leader`` and the topology
-    - ``monitored``: False uses no queue at all (for baselines; only with a transparent topology)
-    - ``disks``: whether the nodes' data are on raftmon's own filesystem
-    - ``servers``: node -> its own server (a specification or a path), for mixed clusters
-    - ``leader``: the node that is the leader when the cluster is entered; None for any
-    - ``peers``: what the other nodes see of a kill that does not choose
-    - ``logs_elections``: whether servers log their elections, unless the user's settings say otherwise
-    - ``system``, ``system_options``: how to create the adapter in other processes; by default the adapter's own name
-    """
-
-    seed: str = "0"
-    monitored: bool = True
-    client_traffic: bool = False
-    rules: tuple[str, ...] = ()
-    scripts: tuple[str, ...] = ()
-    codecs: tuple[str, ...] = ()
-    strict: bool = False
-    record: bool = True
-    disks: bool = False
-    servers: Mapping[str, str] = field(default_factory=dict)
-    start_timeout_s: float = START_S
-    leader: str | None = None
-    system: str = ""
-    system_options: Mapping[str, Any] = field(default_factory=dict)
-    rule_options: tuple[str, ...] = ()
-    setup_rules: tuple[str, ...] = ()
-    logs_elections: bool = False
-    peers: Peers = DEFAULT_PEERS
-
-    @property
-    def has_user_rules(self) -> bool:
-        """Whether the cluster starts with rules or rules files of the user."""
-        return bool(self.scripts) or len(self.rules) > len(self.setup_rules)
-
-    def with_setup_rules(self, lines: Sequence[str]) -> ClusterOptions:
-        """Return the options with raftmon's own rules in front, each a line ``NAME: RULE``."""
-        names = (line.partition(":")[0] for line in lines)
-        return replace(self, rules=(*lines, *self.rules), setup_rules=(*names, *self.setup_rules))
-
 
 RULES = ("first-leader", "first-leader-refused")
 """The names of the rules that ``write_election_rules`` returns."""

@@ -24,6 +24,6 @@ def clear_workload_keys(cluster: Cluster, name: str, parameters: Mapping[str, An
     pattern = "".join(rf"(?!(?:{earlier})\Z)" for earlier in cluster.cleared_patterns) + f"(?:{own_keys})"
 
     node = cluster.topology.host(cluster.leader() or cluster.alive()[0])
-    if count := cluster.capability(Backups).clear_keys(node, pattern, cluster.options.start_timeout_s):
+    if count := cluster.capability(Backups).clear_keys(node, pattern, cluster.spec.start_timeout_s):
         announce(f"deleted {counted(count, 'key')} from the copy of the backup, because the workload uses such names")
     cluster.cleared_patterns.append(own_keys)

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Protocol
 
-from raftmon.driver.run.cluster.options import ClusterOptions
 from raftmon.driver.run.cluster.user_rules import RuleWatch
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.fidelity import describe_starvation
@@ -30,7 +30,7 @@ class GuardedCluster(Protocol):
     """What the guard needs of ``Cluster``, which documents these members."""
 
     monitor: MonitorClient | None
-    options: ClusterOptions
+    spec: ClusterSpec
     folder: RunFolder
     announce_wait: Callable[[str], None]
 
@@ -65,7 +65,7 @@ class StartGuard:
         its own error beside their names, unless they have changed data.
         """
         cluster = self._cluster
-        if cluster.monitor is None or not cluster.options.has_user_rules or self._lifted_because:
+        if cluster.monitor is None or not cluster.spec.has_user_rules or self._lifted_because:
             yield
             return
 
@@ -87,7 +87,7 @@ class StartGuard:
     def suspend_rules(self) -> None:
         """Hide all traffic from the user's rules and triggers until ``restore``. They keep their counts and state."""
         monitor = self._cluster.monitor
-        if monitor is not None and self._cluster.options.has_user_rules:
+        if monitor is not None and self._cluster.spec.has_user_rules:
             self._has_suspended = True
             monitor.switch_set_up(on=True)
 
@@ -117,7 +117,7 @@ class StartGuard:
         hindrance = self._cluster.describe_hindrance(watch)
         if not hindrance:
             return ""
-        lines = " and ".join(f"'{line}'" for line in watch.postpone_acting(self._cluster.options.scripts))
+        lines = " and ".join(f"'{line}'" for line in watch.postpone_acting(self._cluster.spec.scripts))
         advice = f"write {lines} to act only after the start: " if lines else ""
         return f"{advice}{trouble}, and {hindrance}"
 

@@ -74,7 +74,7 @@ class ExperimentProgram:
             clients=CLIENTS_PER_NODE * nodes, rate=RATE * nodes, op_timeout_s=OP_TIMEOUT_S, at_least=20
         ):
             schedule = fault_text(self._experiment, stage.cluster.leader(), stage.nodes, LEAD_S, heal_s)
-            records = FaultWorkers.run_schedule(stage.inner, schedule, duration_s, stage.inner.options.seed, hurry=True)
+            records = FaultWorkers.run_schedule(stage.inner, schedule, duration_s, stage.inner.spec.seed, hurry=True)
             facts.ended_ns = time.monotonic_ns()
         self.window = _find_cut_window(records, facts.ended_ns)
 

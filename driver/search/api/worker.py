@@ -14,8 +14,8 @@ from typing import Any
 
 from raftmon.adapters.api_spec import Api
 from raftmon.adapters.registry import with_server
-from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
-from raftmon.driver.run.cluster.plan import ClusterPlan
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.search.api.executor import ProgramResult, ProgramRun
 from raftmon.driver.search.api.faults import Nodes
 from raftmon.driver.search.api.findings import Failure, FindingKind
@@ -178,14 +178,14 @@ class ApiWorker:
         folder.path.mkdir(parents=True)
         self._cluster_cleanup.callback(shutil.rmtree, folder.path, ignore_errors=True)
 
-        options = ClusterOptions(
+        spec = ClusterSpec.star(
+            program.nodes,
             monitored=False,
             system=self._system_name,
             system_options={**self._options, **self._api.options(program.settings)},
             start_timeout_s=_START_S,
         )
-        plan = ClusterPlan.star(options, program.nodes)
-        cluster = Cluster.create(plan, folder, network=self._network_for(plan.topology))
+        cluster = Cluster(spec, folder, network=self._network_for(spec.topology))
         return Nodes(self._cluster_cleanup.enter_context(cluster), self._api)
 
     def _network_for(self, topology: Topology) -> Network:

@@ -160,7 +160,7 @@ def run_session(plan: DebugPlan, console: Console, cluster: Cluster) -> Callable
         world = DebugTarget(cluster, freezer, plan.server, groups)
         session = StepSession(network, freezer, world, console, carry_out, parse_steps(plan.steps, nodes))
         session.breaks += plan.breaks
-        faults = SessionFaults(cluster, plan.faults, cluster.options.seed, session.living_leader)
+        faults = SessionFaults(cluster, plan.faults, cluster.spec.seed, session.living_leader)
         session.faults = faults if plan.faults else None
         _run_schedules(session, executor, history)
 

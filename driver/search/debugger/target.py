@@ -226,16 +226,14 @@ class DebugTarget:
     def keep(self, steps: list[tuple[str, str]], file: str) -> None:
         """Write a scenario file of (step, effect) pairs. Raises InputError if that is impossible."""
         target = Path(file)
-        cluster_options = self._cluster.options
+        spec = self._cluster.spec
         # This raises InputError if the system's steps cannot be replayed.
-        searched_system(self._cluster.system, cluster_options.codecs)
+        searched_system(self._cluster.system, spec.codecs)
         check_scenario_file(target)
 
         schedule = ScheduleResult(steps=[step for step, _ in steps], trace=[effect for _, effect in steps])
-        options = {name: value for name, value in cluster_options.system_options.items() if name != "server"}
-        subject = Subject(
-            self._cluster.system, self._server or None, options, cluster_options.codecs, cluster_options.peers
-        )
+        options = {name: value for name, value in spec.system_options.items() if name != "server"}
+        subject = Subject(self._cluster.system, self._server or None, options, spec.codecs, spec.peers)
         sentence = "steps chosen by hand with raftmon step"
         text = format_scenario(schedule, sentence, subject, "Written by raftmon step.", target.parent)
 

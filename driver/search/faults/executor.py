@@ -179,7 +179,7 @@ class FaultExecutor:
         """Run the clients under the faults. Return the time at which they began, and the record of each fault."""
         cluster = self._cluster
         cluster.file_watch.share_with_clients(folder.path)
-        fleet = ClientFleet(cluster.topology, folder.path, config.client_plan(), cluster.launch)
+        fleet = ClientFleet(cluster.spec, config.to_load(), folder.path, cluster.launch)
         workers = FaultWorkers(cluster, faults, f"{config.seed}/{number}")
         try:
             fleet.start()
@@ -259,7 +259,7 @@ def _list_active_faults(rows: list[FaultRow]) -> list[FaultInterval]:
 def serve_trials(config: RunConfig, folder: Path, cases: Iterator[FaultCase | None]) -> Iterator[FaultTrialResult]:
     """Start a cluster, and yield the result of each case. None only waits for the start, and gets an empty result."""
     plan = make_plan(config)
-    with Cluster.create(plan.cluster_plan(), RunFolder(folder)) as cluster:
+    with Cluster(plan.cluster_spec, RunFolder(folder)) as cluster:
         executor = FaultExecutor(cluster, plan, folder)
         for case in cases:
             yield FaultTrialResult() if case is None else executor.execute(case)

@@ -42,7 +42,7 @@ class AdapterClients:
         self._responses: dict[int, dict[str, Any]] = {}
 
         nodes = [dataclasses.asdict(node) for node in cluster.topology.nodes]
-        self._send({"system": cluster.system, "options": cluster.options.system_options, "nodes": nodes})
+        self._send({"system": cluster.system, "options": cluster.spec.system_options, "nodes": nodes})
 
     @property
     def pid(self) -> int:

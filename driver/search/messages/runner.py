@@ -19,7 +19,7 @@ from raftmon.driver.search.incidents import BROKEN_RULE
 from raftmon.driver.search.messages.generator import GeneratedSchedule
 from raftmon.driver.search.messages.lanes import DaskLanes, Lanes, LocalLanes
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, FoundSchedule, StopSignal
-from raftmon.driver.search.messages.systems import cluster_options, searched_system
+from raftmon.driver.search.messages.systems import make_spec, searched_system
 from raftmon.driver.search.messages.worker import MessageWorker
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.campaign import DASK_RETRIES, dask_workers
@@ -134,7 +134,7 @@ def search_messages(config: MessageSearchConfig, say: Say = say_nothing) -> Mess
     output = Path(config.output or f"found-{subject.name}-{seed}.py")
     check_scenario_file(output)
     check_store(Path(config.store))
-    cluster_options(subject, seed)  # installs the server once, before parallel workers need it
+    make_spec(subject, seed)  # installs the server once, before parallel workers need it
     say(f"seed {seed}")
     if config.options.get("backup"):
         say("this search leaves the backup out, because it must know every entry of the log")

@@ -8,11 +8,13 @@ from dataclasses import replace
 from raftmon.adapters.declarations import SearchedSystem
 from raftmon.adapters.hooks import CRASH, hooks
 from raftmon.adapters.registry import SYSTEMS, system_kind, with_server
-from raftmon.driver.run.cluster.options import ClusterOptions, spoken_codec
+from raftmon.driver.run.cluster.options import spoken_codec
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file, whole_path
 
+_NODES = 3
 _OWN = SearchedSystem()
 """A system with the user's own adapter."""
 _OWN_IN_ORDER = SearchedSystem("raftmon.driver.search.messages.spliced_network:InOrderNetwork", in_order=True)
@@ -56,10 +58,11 @@ def _describe_adapter_file(file: str, codecs: Iterable[str]) -> SearchedSystem:
     return searched
 
 
-def cluster_options(subject: Subject, seed: int) -> ClusterOptions:
-    """Return the options of a searched cluster. Installs the server, or raises InputError if it is not available."""
+def make_spec(subject: Subject, seed: int) -> ClusterSpec:
+    """Return the spec of a searched cluster. Installs the server, or raises InputError if it is not available."""
     defaults = searched_system(subject.system, subject.codecs).options
-    return ClusterOptions(
+    return ClusterSpec.star(
+        _NODES,
         seed=str(seed),
         system=whole_path(subject.system),
         system_options=with_server(subject.system, subject.server, {**defaults, **subject.options}),

@@ -15,15 +15,16 @@ from typing import Any
 
 from raftmon.adapters.hooks import has_local_reads
 from raftmon.driver.analysis.verdict.wire import new_violations
-from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
+from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.search.incidents import NOT_RECOVERED, SearchIncident, read_broken_rules
 from raftmon.driver.search.messages.executor import ScheduleExecutor
 from raftmon.driver.search.messages.quiescence import pin_to_one_cpu
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, ReplayRequest, ReplayRun, StopSignal
 from raftmon.driver.search.messages.search import FixedSchedule, MessageSearch
 from raftmon.driver.search.messages.steps import parse_steps
-from raftmon.driver.search.messages.systems import cluster_options, searched_system
+from raftmon.driver.search.messages.systems import make_spec, searched_system
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.sandbox_worker import SandboxWorker
@@ -31,7 +32,6 @@ from raftmon.driver.trials.worker import Say, Worker, WorkerSite
 from raftmon.driver.trials.worker_process import tell
 from raftmon.setup.errors import RaftmonError
 
-_NODES = 3
 _POLL_S = 0.1
 _SHOWN_CRASHES = 3  # each repetition of a schedule causes another one
 
@@ -51,12 +51,12 @@ class MessageWorker(Worker[ClusterRequest, ClusterResult]):
 
     def execute(self, request: ClusterRequest, say: Say) -> ClusterResult:
         """Return the cluster's result, with its incidents. Raises RaftmonError if the cluster does not start."""
-        options = cluster_options(request.subject, request.seed)  # installs the server on this machine
+        spec = make_spec(request.subject, request.seed)  # installs the server on this machine
         folder = RunFolder.create(self._site.folder, self._run_name)
-        folder.save("order.json", _describe_request(request, options))
+        folder.save("order.json", _describe_request(request, spec))
 
         with nodes_in_memory(folder, keep=True):
-            result = self._execute_in_sandbox(request, options, folder, say)
+            result = self._execute_in_sandbox(request, spec, folder, say)
             result.incidents = self._list_incidents(result, folder)
             crashes = [] if self._site.remote else list_crashes(folder)
             for crash in crashes[:_SHOWN_CRASHES]:
@@ -74,7 +74,7 @@ class MessageWorker(Worker[ClusterRequest, ClusterResult]):
             self._sandbox.kill()
 
     def _execute_in_sandbox(
-        self, request: ClusterRequest, options: ClusterOptions, folder: RunFolder, say: Say
+        self, request: ClusterRequest, spec: ClusterSpec, folder: RunFolder, say: Say
     ) -> ClusterResult:
         """Run a request in a new sandbox, and return its result. If the search ends first, the start is aborted."""
         started = threading.Event()
@@ -83,7 +83,7 @@ class MessageWorker(Worker[ClusterRequest, ClusterResult]):
             started.set()  # the first message reports that the nodes are ready
             say(text)
 
-        sandbox = SandboxWorker(partial(_serve, options, folder.path), log=folder.path / "search.log")
+        sandbox = SandboxWorker(partial(_serve, spec, folder.path), log=folder.path / "search.log")
         self._sandbox = sandbox
         threading.Thread(target=_kill_if_not_needed, args=(sandbox, request.stop, started), daemon=True).start()
 
@@ -121,12 +121,12 @@ def _kill_if_not_needed(sandbox: Worker[Any, Any], stop: StopSignal, started: th
             return
 
 
-def _describe_request(request: ClusterRequest, options: ClusterOptions) -> dict[str, Any]:
+def _describe_request(request: ClusterRequest, spec: ClusterSpec) -> dict[str, Any]:
     """Return the content of a run's ``order.json``."""
     common = {
-        "system": options.system,
-        "options": options.system_options,
-        "codecs": options.codecs,
+        "system": spec.system,
+        "options": spec.system_options,
+        "codecs": spec.codecs,
         "seed": request.seed,
         "shrink_s": request.shrink_s,
     }
@@ -145,13 +145,13 @@ def _describe_request(request: ClusterRequest, options: ClusterOptions) -> dict[
     }
 
 
-def _serve(options: ClusterOptions, path: Path, requests: Iterator[ClusterRequest]) -> Iterator[ClusterResult]:
+def _serve(spec: ClusterSpec, path: Path, requests: Iterator[ClusterRequest]) -> Iterator[ClusterResult]:
     """In the sandbox, execute the only request. Yield its result after the cluster and its recorder have ended."""
     request = next(requests)
     folder = RunFolder(path)
-    server = str(options.system_options.get("server", ""))
+    server = str(spec.system_options.get("server", ""))
 
-    with _start_cluster(options, folder, request.seed) as (executor, codecs):
+    with _start_cluster(spec, folder, request.seed) as (executor, codecs):
         request = replace(request, subject=replace(request.subject, codecs=request.subject.codecs or codecs))
         search = MessageSearch(executor, request, tell, new_violations(path), server)
         result = search.run() if request.replay is None else _replay(search, request.replay, executor.nodes)
@@ -162,10 +162,10 @@ def _serve(options: ClusterOptions, path: Path, requests: Iterator[ClusterReques
 
 @contextlib.contextmanager
 def _start_cluster(
-    options: ClusterOptions, folder: RunFolder, seed: int
+    spec: ClusterSpec, folder: RunFolder, seed: int
 ) -> Iterator[tuple[ScheduleExecutor, tuple[str, ...]]]:
     """Start a cluster, take control of its messages, and yield the executor of its schedules and its codecs."""
-    system = searched_system(options.system, options.codecs)
+    system = searched_system(spec.system, spec.codecs)
     began_s = time.monotonic()
 
     # A step wakes few threads, and the nodes share the CPUs. More threads of Go would only search for work.
@@ -173,10 +173,10 @@ def _start_cluster(
     if not system.timers:
         pin_to_one_cpu(seed)
 
-    with Cluster.star(folder, options, _NODES) as cluster:
-        tell(f"three nodes of {Path(options.system).stem} after {time.monotonic() - began_s:.0f} s")
+    with Cluster(spec, folder) as cluster:
+        tell(f"three nodes of {Path(spec.system).stem} after {time.monotonic() - began_s:.0f} s")
         codecs = cluster.codecs  # with a library that was recognized
-        system = searched_system(options.system, codecs)
+        system = searched_system(spec.system, codecs)
         with (
             contextlib.closing(system.take(cluster)) as network,
             contextlib.closing(ScheduleExecutor(network, local_reads=has_local_reads(cluster.adapter))) as executor,

@@ -197,14 +197,14 @@ class TestRaft(SteeredNetwork):
             FaultInjector(inner).inject("kill", node, host=False)
 
         self.cluster.heal()
-        if inner.options.scripts or any(rule != FOLLOW_STREAMS for rule in inner.options.rules):
+        if inner.spec.scripts or any(rule != FOLLOW_STREAMS for rule in inner.spec.rules):
             inner.lift_user_rules("for the heal")
         self.remove_rules()
 
         staying = [node for node in self.cluster.nodes if node not in self._gone | self.may_exit]
         nodes = list(dict.fromkeys([*staying, *inner.alive()]))  # with the spares that have joined
         for node in nodes:
-            if inner.options.disks:
+            if inner.spec.disks:
                 inner.disk(node).behave(DiskBehaviour())
             if node not in inner.alive():
                 inner.start(node)
@@ -609,7 +609,7 @@ class TestRaft(SteeredNetwork):
     def cuts_power(self) -> bool:
         """Whether ``crash`` is a power cut: the cluster has ``disks``, and the system promises to survive one."""
         inner = self.cluster.inner
-        return inner.options.disks and POWER_CUT in hooks(inner.adapter).survives
+        return inner.spec.disks and POWER_CUT in hooks(inner.adapter).survives
 
     @takes_nodes("raft", "node")
     def crash(self, node: str) -> str:

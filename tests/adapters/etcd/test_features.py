@@ -23,7 +23,7 @@ NODES = [SimpleNamespace(name=f"n{number}", address=f"127.0.0.{number}") for num
 CLUSTER = SimpleNamespace(
     inner=SimpleNamespace(
         topology=SimpleNamespace(nodes=NODES),
-        options=SimpleNamespace(start_timeout_s=1.0),
+        spec=SimpleNamespace(start_timeout_s=1.0),
         adapter=SimpleNamespace(raft_traits=RaftTraits(election_timeout_s=(0.001, 0.001))),
         capability=lambda _kind: None,
     )

@@ -10,7 +10,8 @@ import pytest
 
 from raftmon.adapters.registry import with_server
 from raftmon.adapters.tls_identity import TlsIdentity
-from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.waiting import eventually
@@ -34,8 +35,8 @@ def answers(target: str, context: ssl.SSLContext) -> bool:
 @pytest.mark.parametrize(("mode", "tls_ports"), [("off", ()), ("peers", (2380,)), ("all", (2379, 2380))])
 def test_ports_demand_a_certificate_and_values_are_not_on_the_wire(mode, tls_ports, tmp_path):
     folder = RunFolder.create(tmp_path, "tls")
-    options = ClusterOptions(system="etcd", system_options=with_server("etcd", None, {"tls": mode}))
-    with Cluster.star(folder, options, 3) as cluster:
+    spec = ClusterSpec.star(3, system="etcd", system_options=with_server("etcd", None, {"tls": mode}))
+    with Cluster(spec, folder) as cluster:
         node = cluster.topology.host("n1")
         with closing(cluster.adapter.connect(node, 10.0)) as client:
             eventually(lambda: client.write("x", MARKER) is None, "a write")
@@ -56,8 +57,8 @@ def test_ports_demand_a_certificate_and_values_are_not_on_the_wire(mode, tls_por
 @pytest.mark.net
 def test_the_leader_is_found_after_authentication_was_enabled(tmp_path):
     system_options = with_server("etcd", None, {"tls": "all", "user": "root:secret"})
-    options = ClusterOptions(system="etcd", system_options=system_options)
-    with Cluster.star(RunFolder.create(tmp_path, "tls"), options, 1) as cluster:
+    spec = ClusterSpec.star(1, system="etcd", system_options=system_options)
+    with Cluster(spec, RunFolder.create(tmp_path, "tls")) as cluster:
         node = cluster.topology.host("n1")
         cluster.adapter.enable_authentication(node, 30.0)
         assert cluster.adapter.leadership(node, 30.0).leads

@@ -12,7 +12,7 @@ import pytest
 from raftmon.adapters.base import Definite
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.options import ClusterOptions
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.waiting import eventually
@@ -25,9 +25,9 @@ def test_a_cluster_of_somebody_else_is_decoded_ruled_and_asked(tmp_path):
     out = tmp_path / "out"
     adapter = system("etcd", with_server("etcd", None, {}))
     topology = Topology.star(3, 1, transparent=True)
-    options = ClusterOptions(seed="0", monitored=False)
+    spec = ClusterSpec(topology, monitored=False)
     with ExitStack() as stack:
-        cluster = stack.enter_context(Cluster(topology, adapter, RunFolder.create(tmp_path, "theirs"), options))
+        cluster = stack.enter_context(Cluster(spec, RunFolder.create(tmp_path, "theirs"), adapter=adapter))
         nodes = [word for node in topology.nodes for word in ("--node", f"{node.name}={node.address}:2380")]
         command = command_line("monitor", "--queue", 7, "--system", "etcd", "--install", "--record", out, *nodes)
         monitor = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=tmp_path)

@@ -120,7 +120,7 @@ class SimulatedRun:
         if step in self.at:
             self.at[step]()
 
-    def _make_fleet(self, _topology, folder, *_):
+    def _make_fleet(self, _spec, _load, folder, _launch):
         (folder / "history.jsonl").touch()
         return self.fleet
 

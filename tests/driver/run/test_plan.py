@@ -88,7 +88,7 @@ def test_triggers_are_looked_at_before_anything_starts():
 def test_any_node_of_a_topology_can_lead(tmp_path):
     sites = tmp_path / "sites.toml"
     sites.write_text('[[site]]\nname = "paris"\nnodes = 5\nclients = 1\n')
-    assert plan(topology=str(sites), leader="n5").cluster_options.leader == "n5"
+    assert plan(topology=str(sites), leader="n5").cluster_spec.leader == "n5"
     with pytest.raises(InputError, match="available: n1, n2, n3, n4, n5"):
         plan(topology=str(sites), leader="n6")
 

@@ -13,9 +13,10 @@ import pytest
 
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
+from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.runner import run
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.setup.errors import InputError, RaftmonError
@@ -88,7 +89,7 @@ def test_every_peer_packet_on_the_veths_is_in_packets_pcapng_and_nothing_else_is
                     sniffers.enter_context(tcpdump(node.router_interface, captures[node.name]))
                 super()._make_nodes()
 
-        with SniffedCluster(topology, adapter, folder, ClusterOptions()) as cluster:
+        with SniffedCluster(ClusterSpec(topology), folder, adapter=adapter) as cluster:
             client = adapter.connect(topology.nodes[0], 5.0)
             for number in range(200):
                 client.write("key", number)

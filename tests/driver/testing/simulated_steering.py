@@ -333,7 +333,7 @@ def _make_cluster(world):
         adapter=adapter,
         codecs=(),
         topology=Topology.star(len(nodes)).with_spares(1),
-        options=SimpleNamespace(disks=False, system="etcd"),
+        spec=SimpleNamespace(disks=False, system="etcd"),
         lives=SimpleNamespace(list_lasting_deaths=list),
         node_processes=dict.fromkeys(nodes, SimpleNamespace(count_listeners=int)),
         data_warning="",

@@ -16,14 +16,12 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.options import ClusterOptions
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorClient, wait_until_ready
 from raftmon.monitor.raft.database.store import open_store
-from raftmon.setup.topology import Topology
 from raftmon.testing import Definite, Indefinite, eventually
 from tests.support.command_line import command_line
 
@@ -175,14 +173,12 @@ def check_case(case: Case, folder: Path) -> None:
     in_run = case.mode == "run"
 
     # A cluster cannot start without appends, so a run's rules wait for its clock.
-    options = ClusterOptions(
-        monitored=in_run, rules=tuple(f"{rule} @0s.." for rule in initial if in_run), system=case.system
-    )
+    timed_rules = tuple(f"{rule} @0s.." for rule in initial if in_run)
     adapter = system(case.system, with_server(case.system, None, {}))
-    topology = Topology.star(3, 1, transparent=not in_run or hooks(adapter).transparent)
+    spec = ClusterSpec.star(3, adapter=adapter, monitored=in_run, rules=timed_rules, system=case.system)
 
     with contextlib.ExitStack() as stack:
-        cluster = stack.enter_context(Cluster(topology, adapter, RunFolder.create(folder, "run"), options))
+        cluster = stack.enter_context(Cluster(spec, RunFolder.create(folder, "run"), adapter=adapter))
         eventually(lambda: write(cluster, VALUE_BYTES[case.size]), "a write without a rule", PATIENCE_S)
         cluster.begin_clock(time.monotonic_ns())
 

@@ -59,7 +59,7 @@ class ProgressWatch:
             variant=(codec and codec.variant) or Variant(),
         )
         rounds_s = MOST_ROUNDS * traits.election_timeout_s[1]
-        self.patience_s = max(start_limit_s(cluster.options.start_timeout_s), rounds_s)
+        self.patience_s = max(start_limit_s(cluster.spec.start_timeout_s), rounds_s)
         self._cluster = cluster
         self._log = log
         self._is_disturbed_since = is_disturbed_since

@@ -3,7 +3,7 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.run.clients.plan import arrivals_ns
+from raftmon.driver.run.clients.host_config import arrivals_ns
 from raftmon.setup.errors import InputError
 
 

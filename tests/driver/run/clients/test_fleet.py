@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 import pytest
 
 from raftmon.driver.run.clients.fleet import ClientFleet
-from raftmon.driver.run.clients.plan import ClientPlan
+from raftmon.driver.run.spec import ClusterSpec, LoadSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.node import is_paused
@@ -25,10 +25,11 @@ from raftmon.setup.util.waiting import eventually
 def fleets(tmp_path):
     made = []
 
-    def make(system="memory", *, slots=4, hosts=1, nodes=3, **rest):
+    def make(system="memory", *, slots=4, hosts=1, nodes=3, options=(), **rest):
         topology = Topology.star(nodes, hosts) if nodes else Topology((), Topology.star(1, hosts).clients)
-        plan = ClientPlan(system=str(system), slots=slots, seed="7", **rest)
-        fleet = ClientFleet(topology, tmp_path, plan, lambda _host, argv, **options: subprocess.Popen(argv, **options))
+        spec = ClusterSpec(topology, system=str(system), system_options=dict(options))
+        load = LoadSpec(clients=slots, seed="7", **rest)
+        fleet = ClientFleet(spec, load, tmp_path, lambda _host, argv, **options: subprocess.Popen(argv, **options))
         made.append(fleet)
         return fleet
 
@@ -206,9 +207,10 @@ def test_a_host_that_crashes_is_an_error_with_its_last_words(fleets, tmp_path):
 
 
 @pytest.mark.slow
-def test_a_node_that_never_answers_is_named_with_the_reason(fleets, tmp_path):
+def test_a_node_that_never_answers_is_named_with_the_reason(fleets, tmp_path, monkeypatch):
     path = system_file(tmp_path, "def read(self, key): raise Definite('nobody home')")
-    fleet = fleets(path, connect_timeout_s=0.3)
+    monkeypatch.setattr("raftmon.driver.run.clients.fleet.choose_connect_timeout_s", lambda _spec: 0.3)
+    fleet = fleets(path)
     fleet.start()
     with pytest.raises(RaftmonError, match=r"4 of 4 clients got no answer.*n1: Definite: nobody home"):
         fleet.wait_connected()
@@ -294,6 +296,6 @@ def test_the_soft_limit_of_open_files_does_not_limit_the_clients(tmp_path):
         return subprocess.Popen(["sh", "-c", 'ulimit -Sn 64; exec "$@"', "sh", *argv], **options)
 
     greedy = system_file(tmp_path, "def __init__(self): self.pipes = [os.pipe() for _ in range(20)]\n")
-    plan = ClientPlan(system=str(greedy), slots=4, seed="7", rate=100)
-    with contextlib.closing(ClientFleet(Topology.star(3), tmp_path, plan, launch)) as fleet:
+    spec = ClusterSpec(Topology.star(3), system=str(greedy))
+    with contextlib.closing(ClientFleet(spec, LoadSpec(clients=4, seed="7", rate=100), tmp_path, launch)) as fleet:
         assert run_operations(fleet, 1).ok

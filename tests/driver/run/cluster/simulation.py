@@ -10,8 +10,7 @@ from types import SimpleNamespace
 
 from raftmon.driver.run.cluster import lifecycle
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.options import ClusterOptions
-from raftmon.driver.run.cluster.plan import ClusterPlan
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
 from raftmon.setup.process.node import NodeProcess
 from tests.driver.run.cluster.fake_monitor import FakeMonitor, FakeMonitorProcess
@@ -83,10 +82,11 @@ class Simulation:
         monkeypatch.setattr(lifecycle, "with_server", lambda _system, server, options: {**options, "server": server})
 
     def create(self, network=None, **options):
-        """Return a cluster of three nodes and a spare, which has not started. ``options`` are ``ClusterOptions``."""
+        """Return a cluster of three nodes and a spare, which has not started. ``options`` are the spec's."""
         options.setdefault("start_timeout_s", START_TIMEOUT_S)
-        plan = ClusterPlan.star(ClusterOptions(**options), len(NODES), spares=1, adapter=self.system)
-        return Cluster.create(plan, RunFolder.create(self._store, "run"), say=self.messages.append, network=network)
+        spec = ClusterSpec.star(len(NODES), spares=1, adapter=self.system, **options)
+        folder = RunFolder.create(self._store, "run")
+        return Cluster(spec, folder, adapter=self.system, say=self.messages.append, network=network)
 
     def start(self, **options):
         """Return a cluster that runs until the end of the test."""

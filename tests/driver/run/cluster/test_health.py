@@ -17,7 +17,7 @@ from raftmon.driver.run.cluster.health import (
     nodes_answering,
     quorum_answers,
 )
-from raftmon.driver.run.cluster.options import ClusterOptions
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.events import SendersCut, SendersJoined
@@ -29,8 +29,8 @@ from tests.driver.run.cluster.fake_monitor import FakeMonitor
 )
 def test_the_limit_grows_with_the_election_timeout_unless_the_user_has_set_it(longest_s, options, limit_s):
     adapter = SimpleNamespace(raft_traits=RaftTraits(election_timeout_s=(longest_s / 2, longest_s)))
-    cluster = SimpleNamespace(adapter=adapter, options=ClusterOptions(**options))
-    assert allow_for_elections(cluster, cluster.options.start_timeout_s) == limit_s
+    cluster = SimpleNamespace(adapter=adapter, spec=ClusterSpec(Topology.star(3), **options))
+    assert allow_for_elections(cluster, cluster.spec.start_timeout_s) == limit_s
 
 
 class RecoveringCluster:

@@ -8,11 +8,11 @@ import pytest
 
 from raftmon.adapters.base import NodeCommand
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.options import ClusterOptions
-from raftmon.driver.run.cluster.plan import ClusterPlan
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.node import NodeStartError
+from raftmon.setup.topology import Topology
 from tests.driver.run.cluster.fake_system import SLEEP
 from tests.driver.run.cluster.simulation import CRASH, NODES, START_TIMEOUT_S, read_events
 
@@ -43,9 +43,7 @@ def test_an_unmonitored_cluster_on_a_given_network_starts_only_its_nodes(simulat
 
 
 def test_a_system_without_nodes_starts_only_its_clients_and_on_this_machine(simulation, tmp_path):
-    plan = ClusterPlan.star(ClusterOptions(system="memory"), 1)
-    plan = plan._replace(topology=plan.topology.with_members([]))
-    cluster = Cluster.create(plan, RunFolder(tmp_path))
+    cluster = Cluster(ClusterSpec(Topology.star(1).with_members([]), system="memory"), RunFolder(tmp_path))
     exit_codes = []
     cluster.meanwhile = lambda: exit_codes.append(cluster.launch("c1", ["sh", "-c", "exit 7"]).wait())
 

@@ -18,9 +18,9 @@ import psutil
 import pytest
 
 from raftmon.adapters.base import NodeCommand
-from raftmon.driver.run.cluster.options import ClusterOptions
 from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
 from raftmon.driver.run.faults.nodes import KillFault, PauseFault
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.monitor.rules import node_signals
@@ -51,7 +51,7 @@ class Game:
         self._pids = {}
 
         adapter = SimpleNamespace(name="sleep", command=lambda *_: NodeCommand(SERVER, "data", beside=beside or {}))
-        self.cluster = ObservedCluster(Topology.star(3), adapter, RunFolder(folder), ClusterOptions())
+        self.cluster = ObservedCluster(ClusterSpec(Topology.star(3)), RunFolder(folder), adapter=adapter)
         self.cluster.network = SimpleNamespace(popen=lambda _host, argv, **how: subprocess.Popen(argv, **how))
         self.cluster.monitor = SimpleNamespace(
             node=self._know, take_acts=lambda: asdict(self.signals.take_acts()), add_all=lambda *_: []

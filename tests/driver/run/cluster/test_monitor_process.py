@@ -14,7 +14,7 @@ import pytest
 
 from raftmon.driver.run.cluster import monitor_process
 from raftmon.driver.run.cluster.monitor_process import MonitorProcess, RuleLines
-from raftmon.driver.run.cluster.options import ClusterOptions
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorGone, wait_until_ready
 from raftmon.monitor.fidelity import DRIVER, MONITOR, Heartbeats
@@ -42,7 +42,7 @@ class ScriptedMonitor:
 
     def launch(self, script="true", **options):
         self._script = script
-        self.watched = MonitorProcess(self.folder, ClusterOptions(**options), self.log, self.died.set)
+        self.watched = MonitorProcess(self.folder, ClusterSpec(Topology.star(3), **options), self.log, self.died.set)
         self.watched.launch(Topology.star(3), "etcd")
         self.cleanup.callback(self.watched.stop)
         return self.watched
@@ -148,7 +148,7 @@ def test_a_stop_leaves_no_descriptor_and_no_thread(scripted, is_ready):
 
 
 def test_one_that_never_started_can_be_stopped(tmp_path):
-    watched = MonitorProcess(RunFolder(tmp_path), ClusterOptions(), MemoryLog())
+    watched = MonitorProcess(RunFolder(tmp_path), ClusterSpec(Topology.star(3)), MemoryLog())
 
     watched.show_new_lines()
     watched.stop()

@@ -6,8 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftmon.adapters.raft_traits import RaftTraits
-from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, list_codecs, spoken_codec
-from raftmon.driver.run.cluster.plan import ClusterPlan
+from raftmon.driver.run.cluster.options import first_rules, list_codecs, spoken_codec
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.raft_wire import parse_settings, raft_by_names
 from tests.adapters.described.test_codec_choice import OWN_CODEC
@@ -18,14 +17,6 @@ def own_codec(tmp_path, monkeypatch):
     """Write ``own.py``, whose codec names the system ``another``."""
     monkeypatch.chdir(tmp_path)
     Path("own.py").write_text(OWN_CODEC)
-
-
-@pytest.mark.parametrize("given", [{}, {"rules": ("drop",)}, {"scripts": ("mine.py",)}])
-def test_raftmons_own_rules_come_first_and_are_not_the_users(given):
-    options = ClusterOptions(**given).with_setup_rules(["far: delay 5ms"])
-
-    assert (options.rules[0], options.setup_rules) == ("far: delay 5ms", ("far",))
-    assert options.has_user_rules == bool(given)
 
 
 def test_votes_for_other_nodes_are_dropped_unless_leaders_can_hand_over():
@@ -74,13 +65,3 @@ def test_the_settings_of_a_system_apply_to_a_given_codec(commits_with_half):
     settings = parse_settings(list_codecs(adapter, ("etcd",))[0])
 
     assert (settings.codec, settings.first_index, settings.commits_with_half) == ("etcd", 0, commits_with_half)
-
-
-@pytest.mark.parametrize("reason", [None, "option", "no monitor", "system"])
-def test_nodes_use_their_real_addresses_only_for_a_reason(reason):
-    options = ClusterOptions(monitored=reason != "no monitor")
-    adapter = SimpleNamespace(transparent=reason == "system")
-
-    plan = ClusterPlan.star(options, 3, transparent=reason == "option", adapter=adapter)
-
-    assert plan.topology.transparent == (reason is not None)

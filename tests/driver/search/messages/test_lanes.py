@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from raftmon.driver.run.cluster.cluster import ClusterOptions
+from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages import worker
 from raftmon.driver.search.messages.lanes import DaskLanes, LocalLanes
@@ -83,7 +83,7 @@ def test_a_cluster_that_is_of_no_use_any_more_or_broke_a_rule_is_kept(
 
     said: list[str] = []
     monkeypatch.setattr(worker, "SandboxWorker", Sandbox)
-    monkeypatch.setattr(worker, "cluster_options", lambda _subject, _seed: ClusterOptions())
+    monkeypatch.setattr(worker, "make_spec", lambda _subject, _seed: ClusterSpec.star(3, monitored=False))
     worker.MessageWorker("search", WorkerSite(tmp_path)).execute(ClusterRequest(ETCD, 3), said.append)
     logs = [(tmp_path / file).read_text() for file in sorted(tmp_path.glob("search/2*/nodes/n1.log"))]
     assert logs == (["its last word"] if stopped or broke else [])
@@ -99,7 +99,7 @@ def test_the_log_of_a_crashed_node_is_named_and_kept(tmp_path: Path, monkeypatch
 
     said: list[str] = []
     monkeypatch.setattr(worker.MessageWorker, "_execute_in_sandbox", crash)
-    monkeypatch.setattr(worker, "cluster_options", lambda _subject, _seed: ClusterOptions())
+    monkeypatch.setattr(worker, "make_spec", lambda _subject, _seed: ClusterSpec.star(3, monitored=False))
     worker.MessageWorker("search", WorkerSite(tmp_path)).execute(ClusterRequest(ETCD, 3), said.append)
     (log,) = tmp_path.glob("search/2*/nodes/n1.log")
     assert f"crash: n1 ended with exit code 2: panic (log: {log})" in said

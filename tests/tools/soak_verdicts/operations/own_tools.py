@@ -65,7 +65,7 @@ def restore_consul(admin: Admin) -> str:
 
 def restore_ovsdb(admin: Admin) -> str:
     """Run ``ovsdb-client backup`` and ``restore``. The unpacked package has no launcher for it, so borrow a loader."""
-    package = Path(admin.cluster.inner.options.system_options["server"]).resolve().parent
+    package = Path(admin.cluster.inner.spec.system_options["server"]).resolve().parent
     libraries = ":".join(map(str, [*package.glob("usr/lib/*-linux-gnu*"), *package.glob("lib/*-linux-gnu*")]))
     client = [package / "loaders/ovsdb-tool", "--library-path", libraries, package / "usr/bin/ovsdb-client"]
 
