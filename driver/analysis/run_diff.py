@@ -8,8 +8,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from raftmon.driver.analysis.account.reading import read_raft_of_run
+from raftmon.driver.analysis.account.reading import recall_raft
 from raftmon.driver.analysis.account.record import RaftAccount
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.raft.database.reading import open_messages
@@ -76,7 +77,7 @@ def _compare_messages(before: RunFolder, after: RunFolder) -> Iterator[str]:
             moved = [f"{old_name} of then is {name} now" for old_name, name in names.items() if old_name != name]
             if moved:
                 yield f"nodes swapped roles: {', '.join(moved)}"
-            yield from _compare_leaders(read_raft_of_run(before), read_raft_of_run(after), names)
+            yield from _compare_leaders(recall_raft(Recording(before)), recall_raft(Recording(after)), names)
             yield from _compare_sequences(list(_renamed(was, names)), now)
     except (RaftmonError, sqlite3.Error) as error:
         yield f"the messages could not be compared: {error}"

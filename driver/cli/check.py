@@ -24,7 +24,6 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
-from raftmon.driver.analysis.messages.source import is_attached_recording
 from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
 from raftmon.driver.analysis.results.verdict_lines import format_conclusions
@@ -46,6 +45,7 @@ from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories
 from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.storage.output_kinds import PAGE, refuse_source
 from raftmon.driver.storage.private_data import has_private_history
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.driver.storage.system_title import read_system
 from raftmon.driver.wrapping import print_diagram
@@ -154,7 +154,7 @@ def main(arguments: argparse.Namespace) -> int:
     if is_packed_run(path):
         with tempfile.TemporaryDirectory(prefix="raftmon-") as folder:
             return _check_file(unpack(path, Path(folder)).path, arguments, str(path))
-    if is_attached_recording(path) and not any(path.glob("history.*")):
+    if path.is_dir() and Recording.open(path).is_attached and not any(path.glob("history.*")):
         return _check_recording(path, arguments)
     if path.is_dir() and not any(path.glob("history.*")) and (problems := check_run_problems(RunFolder(path))):
         return _report_unstarted_run(path, problems, arguments)

@@ -11,11 +11,12 @@ import time
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.analysis.messages.source import codecs_of_run, names_of_run
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
 from raftmon.driver.cli.message_source import add_capture_options, parse_node_names, warn_of_absent_nodes
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
+from raftmon.driver.storage.monitor_config import list_codecs
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.monitor.raft.checks import describe_coverage, list_never_at_stake
 from raftmon.monitor.recorder.message_sink import decode_capture
@@ -66,8 +67,9 @@ def main(arguments: argparse.Namespace) -> int:
         spooled_input(arguments.file) as path,
         progress(f"decoding {name_of_input(arguments.file)}", notes.share, in_log=True),
     ):
-        names = names_of_run(path.parent) | parse_node_names(arguments.node)
-        codecs = codecs_of_run(path.parent, arguments.codec)
+        beside = Recording.open(path.parent)  # the packets may be those of a run
+        names = beside.names | parse_node_names(arguments.node)
+        codecs = list_codecs(beside.monitor_config, arguments.codec)
         result = decode_capture(path, target, names, ports=arguments.port, codecs=codecs, notes=notes)
         warn_of_absent_nodes(path, arguments.node)
     seconds = time.perf_counter() - begin

@@ -18,10 +18,10 @@ from raftmon.driver.analysis.exports.pcapng import write_commented_capture
 from raftmon.driver.analysis.exports.tables import RunRows, write_tables
 from raftmon.driver.analysis.exports.traces import jaeger, otlp, write_perfetto, write_spans
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.cli.message_source import add_message_source, message_source
+from raftmon.driver.cli.message_source import add_message_source, open_recording
 from raftmon.driver.storage.output_kinds import refuse_existing
 from raftmon.driver.storage.private_data import is_private
-from raftmon.driver.storage.run_folder import RunFolder, find_run
+from raftmon.driver.storage.run_folder import find_run
 from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import write_whole
@@ -111,12 +111,14 @@ def _export_rows(rows: RunRows, arguments: argparse.Namespace) -> None:
 
 def _export_pcapng(arguments: argparse.Namespace) -> None:
     """Write a copy of the capture in which packets have their Raft messages as comments."""
-    with message_source(arguments) as source:
-        if source.capture is None:
+    with open_recording(arguments) as recording:
+        if recording.capture is None:
             raise InputError("there are no packets beside this record: name the capture or a run that recorded packets")
-        is_public_run = source.folder is not None and not is_private(RunFolder(source.folder))
+        is_public_run = recording.has_folder and not is_private(recording.folder)
         blank = not (arguments.private_data or is_public_run)
-        packets, comments = write_commented_capture(source.connection, source.capture, arguments.pcapng, blank=blank)
+        packets, comments = write_commented_capture(
+            recording.messages, recording.capture, arguments.pcapng, blank=blank
+        )
     print(f"{packets:,} packets, {comments:,} with Raft messages, written to {arguments.pcapng}")
     if blank:
         print(f"zeros replace the packets' contents, which may hold a secret, or your keys and values; {_ADVICE}")

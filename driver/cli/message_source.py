@@ -1,4 +1,4 @@
-"""Which message record a command is about: a run, a ``messages.sqlite`` or a capture decoded on the fly."""
+"""Opens the recording that a command is about: a run, a ``messages.sqlite``, or a capture that is decoded for it."""
 
 from __future__ import annotations
 
@@ -13,42 +13,36 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.analysis.messages.omissions import describe_omissions
-from raftmon.driver.analysis.messages.source import (
-    MessageSource,
-    codecs_of_run,
-    names_of_run,
-)
 from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.cli.standard_input import progress, spooled_input
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
+from raftmon.driver.storage.monitor_config import list_codecs, read_monitor_config
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.run_folder import RunFolder, find_run
 from raftmon.monitor.config import MonitoredHost
 from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.packets.headers import address_pair, locate_transport
 from raftmon.monitor.packets.link_layer import CaptureNotes
-from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.database.contents import list_connected_nodes, select_values
-from raftmon.monitor.raft.database.location import MESSAGES_FILE, locate_messages
+from raftmon.monitor.raft.database.location import MESSAGES_FILE
 from raftmon.monitor.raft.database.query import read_meta
-from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.directory import is_loopback
 from raftmon.monitor.recorder.leader_board import caught_up, read_heads
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.shell_commands import format_command
 
-_PACKETS = "packets.pcapng"
 _SQLITE_MAGIC = b"SQLite format 3\0"
 
 
-def print_zero(command: str, source: MessageSource) -> None:
+def print_zero(command: str, recording: Recording) -> None:
     """Print to stderr from which time seconds are counted."""
-    why = "this is not a run, so " if source.folder is None else ""
-    print(f"raftmon {command}: {why}seconds count from {source.zero}", file=sys.stderr)
+    why = "" if recording.has_folder else "this is not a run, so "
+    print(f"raftmon {command}: {why}seconds count from {recording.zero.name}", file=sys.stderr)
 
 
-def print_omissions(command: str, source: MessageSource) -> None:
+def print_omissions(command: str, recording: Recording) -> None:
     """Warn on stderr if the recording has traffic that is missing from its messages."""
-    if omissions := describe_omissions(read_meta(source.connection).get("counters", {})):
+    if omissions := describe_omissions(read_meta(recording.messages).get("counters", {})):
         print(f"raftmon {command}: warning: messages may be missing: {'; '.join(omissions)}", file=sys.stderr)
 
 
@@ -178,18 +172,16 @@ def add_message_source(parser: CommandParser, selects: str = "") -> None:
     parser.add_store()
 
 
-def list_nodes(source: MessageSource) -> list[str]:
-    """Return the names of a source's nodes, and of a run's client hosts."""
-    sampled = select_values(source.connection, "SELECT DISTINCT node FROM states")
-    names = {*list_connected_nodes(source.connection), *sampled, *source.names.values()} - {""}
-    if source.folder is not None:
-        names.update(RunFolder(source.folder).read(CONFIG).get("nodes") or ())
-    return sort_numerically(names)
+def list_nodes(recording: Recording) -> list[str]:
+    """Return the names of a recording's nodes, and of a run's client hosts."""
+    sampled = select_values(recording.messages, "SELECT DISTINCT node FROM states")
+    names = {*list_connected_nodes(recording.messages), *sampled, *recording.names.values(), *recording.config.nodes}
+    return sort_numerically(names - {""})
 
 
-def read_selected_nodes(arguments: argparse.Namespace, source: MessageSource) -> list[str]:
-    """Return the nodes of ``--node NAME``. Raises InputError for one that the source does not have."""
-    known = list_nodes(source) if arguments.selected_nodes else []
+def read_selected_nodes(arguments: argparse.Namespace, recording: Recording) -> list[str]:
+    """Return the nodes of ``--node NAME``. Raises InputError for one that the recording does not have."""
+    known = list_nodes(recording) if arguments.selected_nodes else []
     for name in arguments.selected_nodes:
         if name not in known:
             raise InputError(
@@ -199,74 +191,75 @@ def read_selected_nodes(arguments: argparse.Namespace, source: MessageSource) ->
     return list(dict.fromkeys(arguments.selected_nodes))
 
 
-def _decode(
-    capture: Path, target: Path, names: dict[str, str], ports: frozenset[int] | None, codecs: Sequence[Codec]
-) -> None:
-    """Decode a capture into a database. Print the progress, and the notes about the capture."""
+@contextmanager
+def _decode(capture: Path, owner: Recording, arguments: argparse.Namespace) -> Iterator[Recording]:
+    """Yield the capture's ``owner`` with a temporary database of its messages. Print the progress and the notes."""
     from raftmon.monitor.recorder.message_sink import decode_capture  # slow to import, and a run does not need it
 
+    codecs = list_codecs(read_monitor_config(capture.parent), arguments.codec)
     notes = CaptureNotes()
-    with progress("decoding the capture", notes.share, in_log=True):
-        summary = decode_capture(capture, target, names, ports=ports, codecs=codecs, notes=notes)
-    for note in summary["notes"]:
-        print(f"raftmon: {capture}: {note}", file=sys.stderr)
+    with tempfile.TemporaryDirectory(prefix="raftmon-") as folder:
+        database = Path(folder, MESSAGES_FILE)
+        with progress("decoding the capture", notes.share, in_log=True):
+            summary = decode_capture(capture, database, owner.names, ports=arguments.port, codecs=codecs, notes=notes)
+        for note in summary["notes"]:
+            print(f"raftmon: {capture}: {note}", file=sys.stderr)
+        warn_of_absent_nodes(capture, arguments.node)
+        yield Recording(owner.folder, database=database, capture=capture, names=owner.names)
 
 
 @contextmanager
-def message_source(arguments: argparse.Namespace, *, needs_messages: bool = True) -> Iterator[MessageSource]:
-    """Open the run, record or capture that the arguments name. Raises InputError if there is nothing to read.
+def open_recording(arguments: argparse.Namespace, *, needs_messages: bool = True) -> Iterator[Recording]:
+    """Open the run, database or capture that the arguments name. Raises InputError if there is nothing to read.
 
-    A capture is decoded for the time of the block, and its notes (where it breaks off, say) are printed. Unless it
-    ``needs_messages``, a run without a recording gets an empty database.
+    A capture is decoded for the time of the block, and its notes (where it breaks off, say) are printed. A run without
+    recorded messages is refused only if the command ``needs_messages``.
     """
     given = arguments.source
-    ports = arguments.port
     names = parse_node_names(arguments.node)
     with contextlib.ExitStack() as stack:
         path = None if given is None else stack.enter_context(spooled_input(given))
         if path is not None and path.is_file():
-            run = None
-            capture = record = path  # its content decides which of the two it is
             _refuse_other_file(path, given)
+            if is_capture(path):
+                yield stack.enter_context(_decode(path, Recording(names=names), arguments))
+                return
+            recording = Recording.open(path)
         else:
-            run = find_run(given, arguments.store).path
-            capture = run / _PACKETS
-            record = locate_messages(run)
-        codecs = codecs_of_run(capture.parent, arguments.codec)  # says what is wrong with --codec in any case
-        if names and (run is not None or not is_capture(record)):
-            raise InputError(f"--node names the nodes of a capture, and {run or path} is not one: give a pcap file")
+            recording = Recording(find_run(given, arguments.store))
+            path = recording.folder.path
 
-        if run is None and not is_capture(record):
-            # The user named a message database.
-            if ports is not None:
+        list_codecs(recording.monitor_config, arguments.codec)  # says what is wrong with --codec in any case
+        if names:
+            raise InputError(f"--node names the nodes of a capture, and {path} is not one: give a pcap file")
+        if not recording.has_own_messages:
+            if arguments.port is not None:
                 raise InputError(
                     f"--port selects connections of a capture: give the capture from which {path} was made"
                 )
-            yield MessageSource(open_store(record), record.parent if (record.parent / CONFIG).exists() else None)
-        elif run is not None and record.exists() and ports is None:
-            # The run has decoded its messages already.
-            if _was_recorder_killed(RunFolder(run)):
-                complete = format_command("raftmon", "messages", capture)
-                print(f"raftmon: the run's last packets may not be decoded; to read all: {complete}", file=sys.stderr)
-            elif not caught_up(run):  # of a live run, what was sent until now
-                print(f"raftmon: {run} is live, and its newest messages are still being decoded", file=sys.stderr)
-            yield MessageSource(open_store(record), run, capture if capture.exists() else None)
-        elif capture.exists():
-            # Decode the packets into a temporary database.
-            target = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / MESSAGES_FILE
-            names = names if run is None else names_of_run(run)
-            _decode(capture, target, names, ports, codecs)
-            warn_of_absent_nodes(capture, arguments.node)
-            yield MessageSource(open_store(target), run, capture, names)
-        elif not needs_messages and ports is None:
-            target = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / MESSAGES_FILE
-            MessageStore(target, live=False).finish((), {}, ())
-            print(f"raftmon: {run} has no recorded messages", file=sys.stderr)
-            yield MessageSource(open_store(target), run)
-        elif run is not None and not record.exists() and RunFolder(run).is_held:
-            raise InputError(f"{run} has recorded nothing yet: try again when its nodes run, unless it has --no-record")
+        elif recording.database.exists() and arguments.port is None:
+            _print_missing_newest(recording.folder)
+        elif recording.folder.packets.exists():
+            recording = stack.enter_context(_decode(recording.folder.packets, recording, arguments))
+        elif needs_messages or arguments.port is not None:
+            raise InputError(_explain_missing_messages(recording.folder))
         else:
-            what = (
-                f"no {_PACKETS}, which --port needs" if record.exists() else f"neither {MESSAGES_FILE} nor {_PACKETS}"
-            )
-            raise InputError(f"{run} has {what}: it was run without recording")
+            print(f"raftmon: {path} has no recorded messages", file=sys.stderr)
+        yield recording
+
+
+def _print_missing_newest(run: RunFolder) -> None:
+    """Wait for the recorder of a live run. Say on stderr if the database may lack the newest messages."""
+    if _was_recorder_killed(run):
+        complete = format_command("raftmon", "messages", run.packets)
+        print(f"raftmon: the run's last packets may not be decoded; to read all: {complete}", file=sys.stderr)
+    elif not caught_up(run.path):
+        print(f"raftmon: {run.path} is live, and its newest messages are still being decoded", file=sys.stderr)
+
+
+def _explain_missing_messages(run: RunFolder) -> str:
+    if run.messages.exists():
+        return f"{run.path} has no {run.packets.name}, which --port needs: it was run without recording"
+    if run.is_held:
+        return f"{run.path} has recorded nothing yet: try again when its nodes run, unless it has --no-record"
+    return f"{run.path} has neither {MESSAGES_FILE} nor {run.packets.name}: it was run without recording"

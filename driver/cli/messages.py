@@ -29,11 +29,10 @@ from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS, format_oper
 from raftmon.driver.analysis.messages.mermaid import format_diagram
 from raftmon.driver.analysis.messages.query import MessageQuery, PreviewConfig
 from raftmon.driver.analysis.messages.selection import compute_statistics, list_messages, trace_operation, trace_write
-from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.message_source import (
     add_message_source,
-    message_source,
+    open_recording,
     print_omissions,
     print_zero,
     read_selected_nodes,
@@ -43,6 +42,7 @@ from raftmon.driver.cli.message_trace import print_latency, print_outcome
 from raftmon.driver.cli.output import keep_lines_whole
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.cli.standard_input import is_stream
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.where import FIELDS, parse_where
 from raftmon.setup.errors import InputError
 
@@ -131,13 +131,13 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.format != "table":
         keep_lines_whole()
     pager = contextlib.nullcontext() if arguments.follow else paged(stop_on_quit=True)
-    with pager, message_source(arguments) as source:
+    with pager, open_recording(arguments) as recording:
         if arguments.stats:
-            _print_statistics(source, arguments)
+            _print_statistics(recording, arguments)
         elif arguments.trace is not None:
-            _print_trace(source, arguments)
+            _print_trace(recording, arguments)
         else:
-            _print_messages(source, arguments)
+            _print_messages(recording, arguments)
     return 0
 
 
@@ -177,51 +177,51 @@ def _check_options(arguments: argparse.Namespace) -> None:
         _print_note(f"--stats covers the complete recording, and ignores {', '.join(given + bounds)}")
 
 
-def _print_statistics(source: MessageSource, arguments: argparse.Namespace) -> None:
+def _print_statistics(recording: Recording, arguments: argparse.Namespace) -> None:
     # A list of messages does not wait for the import of rich and of the rules of Raft.
     from raftmon.driver.cli.console import print_json
     from raftmon.driver.cli.message_statistics import print_statistics
 
-    results = compute_statistics(source)
-    add_account(results, source)
+    results = compute_statistics(recording)
+    add_account(results, recording)
     if arguments.format == "json":
         print_json(results)
     else:
         print_statistics(results, verbose=arguments.verbose)
 
 
-def _print_trace(source: MessageSource, arguments: argparse.Namespace) -> None:
-    print_omissions("messages", source)  # they may be why the write is not found
-    if operation := trace_operation(source, arguments.trace, _make_query(arguments), _print_note):
+def _print_trace(recording: Recording, arguments: argparse.Namespace) -> None:
+    print_omissions("messages", recording)  # they may be why the write is not found
+    if operation := trace_operation(recording, arguments.trace, _make_query(arguments), _print_note):
         trace, messages = operation
-        print_zero("messages", source)
+        print_zero("messages", recording)
         _PRINTERS[arguments.format](messages, arguments)
         if arguments.format == "table":
             print_latency(trace)
         return
 
     try:
-        traced = trace_write(source, arguments.trace, _make_query(arguments), _print_note)
+        traced = trace_write(recording, arguments.trace, _make_query(arguments), _print_note)
     except InputError as error:
         if not arguments.trace.startswith("op:"):
             raise
         advice = "give op:slowest or op:N; `raftmon timeline --ops` lists the numbers and the outcomes"
         raise InputError(f"--trace {arguments.trace} is neither an operation nor a written key: {advice}") from error
-    print_zero("messages", source)
+    print_zero("messages", recording)
     _PRINTERS[arguments.format](traced.messages, arguments)
     if arguments.format == "table":
         print_outcome(traced.trace, format_operations(traced.operations, complete=True))
 
 
-def _print_messages(source: MessageSource, arguments: argparse.Namespace) -> None:
-    query = _restrict_to_nodes(_make_query(arguments), read_selected_nodes(arguments, source))
-    listing = list_messages(source, query, _print_note, before_wait=sys.stdout.flush)
-    print_zero("messages", source)
+def _print_messages(recording: Recording, arguments: argparse.Namespace) -> None:
+    query = _restrict_to_nodes(_make_query(arguments), read_selected_nodes(arguments, recording))
+    listing = list_messages(recording, query, _print_note, before_wait=sys.stdout.flush)
+    print_zero("messages", recording)
     if not arguments.follow:
-        print_omissions("messages", source)
+        print_omissions("messages", recording)
     _PRINTERS[arguments.format](listing.messages, arguments)
     if arguments.follow:  # a recording has its counters when it ends
-        print_omissions("messages", source)
+        print_omissions("messages", recording)
     for line in listing.rule_summary:
         _print_note(line)
 

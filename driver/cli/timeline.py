@@ -14,14 +14,13 @@ import argparse
 import sys
 from collections.abc import Iterator
 
-from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.timeline import build_timeline
 from raftmon.driver.analysis.timeline_row import TimelineRow
 from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.message_source import (
     add_message_source,
     list_nodes,
-    message_source,
+    open_recording,
     print_omissions,
     print_zero,
     read_selected_nodes,
@@ -29,7 +28,7 @@ from raftmon.driver.cli.message_source import (
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.cli.timeline_rows import TimelineView, print_rows
 from raftmon.driver.histories.outages import OUTAGE_MS
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
 
 
@@ -56,24 +55,24 @@ def parser(options: CommandParser) -> None:
 @paged()
 def main(arguments: argparse.Namespace) -> int:
     """Print the timeline of a run or a capture."""
-    with message_source(arguments, needs_messages=False) as source:
-        nodes = read_selected_nodes(arguments, source)
-        events = build_timeline(source, arguments.outage_ms, verbose=arguments.verbose, warn=_warn)
-        zero_ns = source.zero_ns or (events[0].time_ns if events else 0)
+    with open_recording(arguments, needs_messages=False) as recording:
+        nodes = read_selected_nodes(arguments, recording)
+        events = build_timeline(recording, arguments.outage_ms, verbose=arguments.verbose, warn=_warn)
+        zero_ns = recording.zero_ns
         since_ns, until_ns = (_read_bound(arguments, name, zero_ns) for name in ("since", "until"))
         view = TimelineView(nodes=nodes, since_ns=since_ns, until_ns=until_ns, verbose=arguments.verbose)
 
-        rows = list(view.select(events, list_nodes(source) if nodes else ()))
+        rows = list(view.select(events, list_nodes(recording) if nodes else ()))
         if arguments.logs:
             from raftmon.driver.cli.timeline_logs import list_log_rows  # a plain timeline is spared its imports
 
-            rows += list_log_rows(source, view, _warn)
+            rows += list_log_rows(recording, view, _warn)
         if arguments.ops:
-            rows += _list_operations(source, view)
-        print_omissions("timeline", source)
+            rows += _list_operations(recording, view)
+        print_omissions("timeline", recording)
 
     if rows:
-        print_zero("timeline", source)
+        print_zero("timeline", recording)
         print_rows(rows, zero_ns)
     else:
         print("nothing to show: " + ("no event matches" if events else "no message was decoded"))
@@ -87,13 +86,13 @@ def _read_bound(arguments: argparse.Namespace, name: str, zero_ns: int) -> int |
     return zero_ns + round(seconds * 1e9)
 
 
-def _list_operations(source: MessageSource, view: TimelineView) -> Iterator[TimelineRow]:
+def _list_operations(recording: Recording, view: TimelineView) -> Iterator[TimelineRow]:
     """Yield a row at the call of each operation."""
     from raftmon.driver.analysis.messages.operations.calls import read_calls  # imports numpy
 
-    if source.folder is None or not RunFolder(source.folder).history.exists():
+    if not recording.folder.history.exists():
         raise InputError("--ops needs a run with a history: name a run's folder")
-    for call in read_calls(source):
+    for call in read_calls(recording):
         if view.includes(call.call_ns) and (not view.nodes or call.node in view.nodes or call.client in view.nodes):
             through = f" through {call.node}" if call.node else ""
             text = f"{call.describe_request()}{through}, {call.wait_ns / 1e6:,.1f} ms, {call.describe_outcome()}"

@@ -8,12 +8,11 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from raftmon.driver.analysis.messages.formatting import shorten
-from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.timeline_row import TimelineRow
 from raftmon.driver.cli.timeline_rows import TimelineView
 from raftmon.driver.quantities import counted, enumerate_nodes, format_duration
 from raftmon.driver.storage.node_logs import LogEntry, NodeLogs
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import read_member_names
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.run_log import RunLog
@@ -26,11 +25,11 @@ _MEMBER_ID = re.compile(r"\b[0-9a-f]{12,16}\b")
 _COUNTER = re.compile(r"\d+\.\d+(?=[mµn]?s\b)|(?<!term[ =])\b\d{3,}")  # durations, ports and indexes
 
 
-def list_log_rows(source: MessageSource, view: TimelineView, note: Callable[[str], None]) -> list[TimelineRow]:
+def list_log_rows(recording: Recording, view: TimelineView, note: Callable[[str], None]) -> list[TimelineRow]:
     """Return the rows of the nodes' logs. ``note`` gets what they lack. Raises InputError if there are no logs."""
-    if source.folder is None:
+    if not recording.has_folder:
         raise InputError("--logs needs the nodes' logs, which only a run has: name a run's folder")
-    folder = RunFolder(source.folder)
+    folder = recording.folder
     problems: dict[tuple[str, str], list[str]] = defaultdict(list)
     logs = NodeLogs(folder, lambda path, problem: problems[path.name, problem].append(path.parent.name))
     if not logs.nodes:
@@ -41,31 +40,36 @@ def list_log_rows(source: MessageSource, view: TimelineView, note: Callable[[str
         note(f"{file} of {enumerate_nodes(nodes)}: {problem}")
     if not entries:
         note("the nodes have logged nothing")
-    elif _has_only_etcd_warnings(folder, entries):
+    elif _has_only_etcd_warnings(recording, entries):
         note("etcd logged only warnings and errors. For its elections, run with --system-option log_level=info")
 
-    entries = [entry for entry in entries if view.includes(entry.moment.time_ns + source.run_offset_ns)]
-    if not view.verbose and view.since_ns is None and view.includes(source.zero_ns) and source.began_ns is not None:
-        later = [entry for entry in entries if entry.moment.time_ns + source.run_offset_ns >= source.zero_ns]
+    entries = [entry for entry in entries if view.includes(entry.moment.time_ns)]
+    if (
+        not view.verbose
+        and view.since_ns is None
+        and view.includes(recording.zero_ns)
+        and recording.began_ns is not None
+    ):
+        later = [entry for entry in entries if entry.moment.time_ns >= recording.zero_ns]
         if len(later) < len(entries):
             note(f"-v adds {counted(len(entries) - len(later), 'log line')} from before second 0")
         entries = later
     if not all(entry.moment.is_exact for entry in entries):
         note("~ marks a log line whose time is not exact (docs/reference/timeline.md)")
 
-    names = read_member_names(source.connection)
+    names = read_member_names(recording.messages)
     rows = []
-    for series in ([entry] for entry in entries) if view.verbose else _find_series(entries, folder.read_log()):
+    for series in ([entry] for entry in entries) if view.verbose else _find_series(entries, recording.log):
         first = series[0]
         text = "\n  ".join([first.line.text, *first.further]) if view.verbose else _abridge(series, names)
         program = f"{first.program}: " if first.program else ""
-        time_ns = first.moment.time_ns + source.run_offset_ns
+        time_ns = first.moment.time_ns
         rows.append(TimelineRow(time_ns, f"{first.node} log", program + text, first.moment.is_exact))
     return rows
 
 
-def _has_only_etcd_warnings(folder: RunFolder, entries: Sequence[LogEntry]) -> bool:
-    is_etcd = str(folder.config.get("system")).startswith("etcd")
+def _has_only_etcd_warnings(recording: Recording, entries: Sequence[LogEntry]) -> bool:
+    is_etcd = recording.settings.system.startswith("etcd")
     return is_etcd and not any(entry.line.message.startswith("info") for entry in entries)
 
 

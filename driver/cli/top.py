@@ -26,6 +26,7 @@ from raftmon.driver.analysis.account.record import Role
 from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.escaping import neutral
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, find_run, live_socket
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.raft.database.store import open_store
@@ -206,7 +207,7 @@ def _render_frames(
 
             now_s = time.monotonic()
             elapsed_s = now_s - last_s if before else 0.0
-            present = [] if record is None else read_present(folder)
+            present = [] if record is None else read_present(Recording(folder))
             now_ns = time.monotonic_ns()
             yield screen(folder.title, stats, before, elapsed_s, record, now_ns, get_height(), present=present)
             before = stats

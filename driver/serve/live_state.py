@@ -119,7 +119,7 @@ def read_story(recording: Recording) -> bytes:
 def read_cluster(recording: Recording) -> bytes:
     """Return JSON with the present state: the run's stage, its nodes, links, rules and faults."""
     folder = recording.folder
-    present = _read_present(folder)
+    present = _read_present(recording)
     plan = folder.read(CONFIG)
     log = recording.log
     stage = find_stage(recording)
@@ -141,7 +141,7 @@ def read_cluster(recording: Recording) -> bytes:
     names = [name for name in names if name not in plan.get("client_hosts", ())] or list(decoded)
     nodes = [_view_node(name, decoded.get(name), log) for name in names]
     with contextlib.suppress(RaftmonError, sqlite3.Error):
-        _add_absences(nodes, folder, list_faults({}, log, cast(StoredCounters, stats)), is_decoded=bool(decoded))
+        _add_absences(nodes, recording, list_faults({}, log, cast(StoredCounters, stats)), is_decoded=bool(decoded))
     cluster = {
         "stage": stage,
         "at_s": at_s,
@@ -158,9 +158,9 @@ def read_cluster(recording: Recording) -> bytes:
     return orjson.dumps(cluster)
 
 
-def _read_present(folder: RunFolder) -> list[PresentNode]:
+def _read_present(recording: Recording) -> list[PresentNode]:
     try:
-        return read_present(folder)
+        return read_present(recording)
     except (RaftmonError, sqlite3.Error):  # nothing is recorded, or not yet
         return []
 
@@ -195,7 +195,7 @@ def _view_node(name: str, decoded: PresentNode | None, log: RunLog) -> DrawnNode
 
 
 def _add_absences(
-    nodes: Sequence[DrawnNode], folder: RunFolder, faults: Sequence[ActedFault], *, is_decoded: bool
+    nodes: Sequence[DrawnNode], recording: Recording, faults: Sequence[ActedFault], *, is_decoded: bool
 ) -> None:
     """Mark the nodes that were kept from the leader, and are not back yet. Without messages, only terms show that."""
     leader = max((each for each in nodes if each.role == Role.LEADER), key=lambda each: each.term or 0, default=None)
@@ -206,7 +206,9 @@ def _add_absences(
         if not cuts or any(cut.stop_ns is None for cut in cuts):
             continue
         if is_decoded:
-            node.absence = describe_absence(folder, node.name, leader.name, max(cuts, key=lambda cut: cut.stop_ns or 0))
+            node.absence = describe_absence(
+                recording, node.name, leader.name, max(cuts, key=lambda cut: cut.stop_ns or 0)
+            )
         elif node.term and node.term < (leader.term or 0):
             node.absence = "has not reconnected yet"
 

@@ -26,6 +26,7 @@ from raftmon.driver.run.final_reads import ask_stores, read_back
 from raftmon.driver.run.spec import LoadSpec
 from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.incidents import Incident
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.stored_results import parse_results
 from raftmon.driver.testing.blocks import block
 from raftmon.driver.testing.client_host import stays_on_router
@@ -169,7 +170,7 @@ class TestHistory:
             raise NotSetUp("no recorded operation shows whether the cluster served: use clients.working")
 
         so_far = parse_results(facts.to_json())
-        return list(read_incidents(inner.folder, so_far, inner.read_counters(), least_ms))
+        return list(read_incidents(Recording(inner.folder), so_far, inner.read_counters(), least_ms))
 
     def check(self, workload_name: str = "register") -> list[Result]:
         """Return every checker's result for the history so far. It is *unknown* if the final data were not read.

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
-from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.monitor.raft.database.query import (
     Filter,
@@ -18,7 +18,7 @@ from raftmon.monitor.raft.database.query import (
     select_forged,
     select_messages,
 )
-from raftmon.monitor.raft.database.reading import open_messages, parse_head
+from raftmon.monitor.raft.database.reading import parse_head
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import MessageHead, kinds_asked
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -90,17 +90,15 @@ def select_by_filter(folder: Path, where: str | None, kinds: Sequence[str]) -> l
     """Return what ``raftmon messages --where --kind`` lists of a running cluster. Raises InputError and NotSetUp."""
     if not await_recorder(folder):
         raise NotSetUp("the recorder is too far behind")
-    with open_messages(folder) as database:
-        if not first_time(database):
-            raise NotSetUp("no message was decoded: the nodes use TLS, or need a codec")
-        source = MessageSource(database, folder)
-        if where is not None:
-            parse_where(where, check_name=RecordedNames(source, print).check)
-        wanted = Filter(where, kinds_asked(kinds))
-        sent = select_messages(database, wanted, zero_ns=source.zero_ns)
-        return [
-            parse_row(database, row) for row in merge_by_time(sent, select_forged(database, wanted, source.zero_ns))
-        ]
+    recording = Recording.open(folder)
+    database = recording.messages
+    if not first_time(database):
+        raise NotSetUp("no message was decoded: the nodes use TLS, or need a codec")
+    if where is not None:
+        parse_where(where, check_name=RecordedNames(recording, print).check)
+    wanted = Filter(where, kinds_asked(kinds))
+    sent = select_messages(database, wanted, zero_ns=recording.zero_ns)
+    return [parse_row(database, row) for row in merge_by_time(sent, select_forged(database, wanted, recording.zero_ns))]
 
 
 def await_recorder(folder: Path) -> bool:

@@ -5,6 +5,7 @@ Raft's order shows which role of a node is its last, even if messages waited. So
 
 from __future__ import annotations
 
+import contextlib
 import sqlite3
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -12,9 +13,8 @@ from typing import NamedTuple
 from raftmon.driver.analysis.account.reading import read_raft
 from raftmon.driver.analysis.account.record import Role
 from raftmon.driver.analysis.faults import CutPeriod
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.query import cluster_now
-from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.numeric_order import sort_numerically
 
@@ -44,14 +44,14 @@ class PresentNode(NamedTuple):
     is_in_busiest_group: bool = True
 
 
-def read_present(folder: RunFolder) -> list[PresentNode]:
-    """Return the nodes of each group, in the order of their names. Raises InputError without a message database."""
-    with open_messages(folder.path) as wire:
+def read_present(recording: Recording) -> list[PresentNode]:
+    """Return the nodes of each group, in the order of their names. Raises InputError if the messages cannot be read."""
+    with contextlib.closing(recording.open_messages()) as wire:
         groups = cluster_now(wire)
         samples = {(group, name): sample for group in groups for name, sample in groups[group]["nodes"].items()}
         _hide_older_messages(wire, samples)
         last_seen_ns = dict(wire.execute("SELECT source, MAX(time_ns) FROM messages GROUP BY source").fetchall())
-        raft = read_raft(wire, None, folder.read_log())
+        raft = read_raft(wire, None, recording.log)
 
     roles = group_pairs(((change.group, change.node), change) for change in raft.roles)
 
@@ -74,14 +74,14 @@ def read_present(folder: RunFolder) -> list[PresentNode]:
     return nodes
 
 
-def describe_absence(folder: RunFolder, node: str, leader: str, cut: CutPeriod) -> str:
+def describe_absence(recording: Recording, node: str, leader: str, cut: CutPeriod) -> str:
     """Return that a node has answered no leader since a cut or a halt ended, and why. Empty if it has answered."""
-    with open_messages(folder.path) as wire:
-        if wire.execute(_ANSWER, (cut.stop_ns, node)).fetchone():
-            return ""
-        if cut.ends == {node}:
-            return "runs again, and has not answered yet"
-        is_in_backoff = wire.execute(_UNACKNOWLEDGED, (cut.start_ns, cut.stop_ns, node, leader)).fetchone()
+    wire = recording.messages
+    if wire.execute(_ANSWER, (cut.stop_ns, node)).fetchone():
+        return ""
+    if cut.ends == {node}:
+        return "runs again, and has not answered yet"
+    is_in_backoff = wire.execute(_UNACKNOWLEDGED, (cut.start_ns, cut.stop_ns, node, leader)).fetchone()
     return "has not reconnected yet" + (" (TCP's backoff)" if is_in_backoff else "")
 
 

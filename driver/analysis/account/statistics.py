@@ -5,22 +5,22 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import Any
 
-from raftmon.driver.analysis.account.reading import read_raft_of_source
+from raftmon.driver.analysis.account.reading import recall_raft
 from raftmon.driver.analysis.account.record import DatedElection
-from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.grouping import group_pairs
 
 
-def add_account(statistics: dict[str, Any], source: MessageSource) -> None:
+def add_account(statistics: dict[str, Any], recording: Recording) -> None:
     """Add ``elections``, and give each sample of ``nodes`` the term and the role that its node had then."""
-    raft = read_raft_of_source(source)
+    raft = recall_raft(recording)
     elections = sorted(raft.elections, key=lambda each: each.candidacy.latest_ns)
-    statistics["elections"] = [_tabulate_election(each, source.zero_ns) for each in elections]
+    statistics["elections"] = [_tabulate_election(each, recording.zero_ns) for each in elections]
 
     roles = group_pairs((f"{known.node} {known.group}".strip(), known) for known in raft.list_known_roles())
     for name, samples in statistics["nodes"].items():
         for sample in samples:
-            time_ns = source.zero_ns + sample["at_s"] * 1e9 + 1000  # ``at_s`` is rounded
+            time_ns = recording.zero_ns + sample["at_s"] * 1e9 + 1000  # ``at_s`` is rounded
             if position := bisect_right(roles.get(name, []), time_ns, key=lambda known: known.since_ns):
                 known = roles[name][position - 1]
                 sample.update(term=known.term, role=known.role.value)

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
 import sqlite3
-from pathlib import Path
 
 from raftmon.driver.analysis.health.explanation.condition import assess
 from raftmon.driver.analysis.health.record import Diagnosis
@@ -13,11 +11,7 @@ from raftmon.driver.analysis.health.visibility.reading import read_clusters
 from raftmon.driver.analysis.health.visibility.run import read_run
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.health.words.diagnosis import write_diagnosis
-from raftmon.driver.analysis.messages.source import MessageSource
-from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.monitor.packets.capture_reader import is_capture
-from raftmon.monitor.raft.database.location import locate_messages
-from raftmon.monitor.raft.database.reading import open_empty, open_store
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
 
 LARGE_CAPTURE_BYTES = 64 << 20
@@ -26,17 +20,17 @@ _TOO_LARGE = "the members' health, because the recording is large: `raftmon expl
 _NO_TRAFFIC = "the members' health, because the recording has no traffic between members"
 
 
-def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
+def diagnose(recording: Recording, *, any_size: bool = False) -> Diagnosis:
     """Return the findings of a recording. Raises InputError if its capture cannot be read.
 
     A large run is skipped without ``any_size``, so that its report and its timeline do not have to wait.
     """
-    is_skipped = not any_size and _is_large_run(source)
-    if not is_skipped and (clusters := read_clusters(source)):
-        return diagnose_clusters(clusters, source.zero_ns)
-    incidents = list(read_run(source).incidents or ())
+    is_skipped = not any_size and _is_large_run(recording)
+    if not is_skipped and (clusters := read_clusters(recording)):
+        return diagnose_clusters(clusters, recording.zero_ns)
+    incidents = list(read_run(recording).incidents or ())
     unseen = [_TOO_LARGE if is_skipped else _NO_TRAFFIC]
-    return Diagnosis(unseen=unseen, zero_ns=source.zero_ns, is_skipped=is_skipped, incidents=incidents)
+    return Diagnosis(unseen=unseen, zero_ns=recording.zero_ns, is_skipped=is_skipped, incidents=incidents)
 
 
 def diagnose_clusters(clusters: list[PeerTraffic], zero_ns: int) -> Diagnosis:
@@ -46,23 +40,18 @@ def diagnose_clusters(clusters: list[PeerTraffic], zero_ns: int) -> Diagnosis:
     return write_diagnosis([assess(traffic, observe(traffic)) for traffic in clusters])
 
 
-def _is_large_run(source: MessageSource) -> bool:
-    if source.folder is None or source.capture is None:
+def _is_large_run(recording: Recording) -> bool:
+    if not recording.has_folder or recording.capture is None:
         return False
-    results = RunFolder(source.folder).results()
-    size = source.capture.stat().st_size
+    results = recording.folder.results()
+    size = recording.capture.stat().st_size
     packets = (results.get("monitor") or {}).get("packets") or size
     return bool(min(size, packets * _EXAMINED_BYTES) > LARGE_CAPTURE_BYTES)
 
 
-def diagnose_folder(folder: Path, *, any_size: bool = False) -> Diagnosis:
-    """Return the findings of a run or of an attached monitor. A missing or damaged recording has none."""
-    capture = folder / "packets.pcapng"
+def diagnose_if_readable(recording: Recording, *, any_size: bool = False) -> Diagnosis:
+    """Return ``diagnose``. A damaged recording has no findings, and its diagnosis says so."""
     try:
-        path = locate_messages(folder)  # a system without a codec has none
-        with contextlib.closing(open_store(path) if path.exists() else open_empty()) as database:
-            return diagnose(
-                MessageSource(database, folder, capture if is_capture(capture) else None), any_size=any_size
-            )
+        return diagnose(recording, any_size=any_size)
     except (InputError, sqlite3.DatabaseError) as error:
         return Diagnosis(unseen=[f"the members' health, because the recording cannot be read: {error}"])

@@ -18,7 +18,7 @@ class PreviewConfig:
 
 @dataclass(frozen=True, kw_only=True)
 class MessageQuery:
-    """Which messages to select. Seconds count from the source's ``zero_ns``."""
+    """Which messages to select. Seconds count from the recording's ``zero_ns``."""
 
     where: str | None = None  # in the language of docs/reference/filters.md
     kinds: Sequence[str] = ()

@@ -6,7 +6,7 @@ import sqlite3
 from collections.abc import Callable
 from functools import cached_property
 
-from raftmon.driver.analysis.messages.source import MessageSource, names_of_run
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import (
     is_finished,
     list_connected_nodes,
@@ -41,10 +41,10 @@ def describe_absent_value(field: str, value: str, recorded: list[str], noun: str
 class RecordedNames:
     """The nodes, operations and other names of a recording. Each list is read when it is first needed."""
 
-    def __init__(self, source: MessageSource, note: Callable[[str], None]) -> None:
-        self._source = source
+    def __init__(self, recording: Recording, note: Callable[[str], None]) -> None:
+        self._recording = recording
         self._note = note
-        self._is_finished = is_finished(source.connection)
+        self._is_finished = is_finished(recording.messages)
         self._values: dict[str, list[str]] = {}
         self._noted_fields: set[str] = set()
 
@@ -65,7 +65,7 @@ class RecordedNames:
     def _check_node(self, name: str) -> None:
         if name in self._connected_nodes or name in self._configured_hosts:
             return
-        if MEMBER_ID.fullmatch(name) and name in read_member_names(self._source.connection):
+        if MEMBER_ID.fullmatch(name) and name in read_member_names(self._recording.messages):
             return
         # Messages can name nodes that their connections do not identify.
         nodes = self._select(list_message_nodes)
@@ -81,8 +81,7 @@ class RecordedNames:
 
     @cached_property
     def _configured_hosts(self) -> list[str]:
-        folder = self._source.folder
-        return [] if folder is None else sort_numerically(set(names_of_run(folder).values()))
+        return sort_numerically({host.name for host in self._recording.monitor_config.hosts})
 
     def _select(self, read: Callable[[sqlite3.Connection], list[str]]) -> list[str]:
-        return sorted(str(value) for value in read(self._source.connection) if value)
+        return sorted(str(value) for value in read(self._recording.messages) if value)

@@ -10,12 +10,12 @@ from contextlib import redirect_stdout
 from operator import itemgetter
 
 from raftmon.driver.analysis.messages.query import PreviewConfig
-from raftmon.driver.analysis.messages.source import MessageSource, codecs_of_run
 from raftmon.driver.quantities import counted
+from raftmon.driver.storage.monitor_config import list_codecs
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.dry_run.evaluator import DryRun, MessageResult, ReplayResult
 from raftmon.monitor.dry_run.recording import RecordedTraffic
 from raftmon.monitor.packets.view import PacketView
-from raftmon.monitor.raft.codecs.table import all_codecs
 from raftmon.monitor.rules.engine import RESIZED_ADVICE
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.script_options import parse_rule_options
@@ -28,15 +28,15 @@ _SEED = "dry run"
 class RulePreview:
     """Evaluates rules on a whole recording. Raises InputError if one is invalid, or raises."""
 
-    def __init__(self, config: PreviewConfig, source: MessageSource, note: Callable[[str], None]) -> None:
+    def __init__(self, config: PreviewConfig, recording: Recording, note: Callable[[str], None]) -> None:
         self._message_actions: defaultdict[int | None, list[str]] = defaultdict(list)  # by id
         self._packet_actions: defaultdict[tuple[str, str], list[tuple[int, str]]] = defaultdict(list)  # by both ends
         self._hits: defaultdict[str, Counter[str]] = defaultdict(Counter)  # by rule, then "packet" or "message"
         self._unlisted_packets: set[int] = set()  # a rule would act on them, and they carry no message
 
-        codecs = codecs_of_run(source.folder, config.codecs) if source.folder else all_codecs(config.codecs)
-        self._traffic = RecordedTraffic(source.connection, source.capture, codecs)
-        zero_ns = source.zero_ns - self._traffic.start_ns
+        codecs = list_codecs(recording.monitor_config, config.codecs)
+        self._traffic = RecordedTraffic(recording.messages, recording.capture, codecs)
+        zero_ns = recording.zero_ns - self._traffic.start_ns
         self._dry_run = DryRun(self._traffic.links, _SEED, codec=self._traffic.codec, zero_ns=zero_ns)
 
         try:
@@ -44,7 +44,7 @@ class RulePreview:
                 self._evaluate(config, note)
         except UserCodeError as error:
             raise InputError(str(error)) from error
-        self._assign_packet_actions(source)
+        self._assign_packet_actions(recording)
 
     def _evaluate(self, config: PreviewConfig, note: Callable[[str], None]) -> None:
         traffic = self._traffic
@@ -87,11 +87,11 @@ class RulePreview:
                 (number, f"packet {number}: {result.verdict.comment or 'accept'} ({rules})")
             )
 
-    def _assign_packet_actions(self, source: MessageSource) -> None:
+    def _assign_packet_actions(self, recording: Recording) -> None:
         """Add the actions on packets to the messages that these packets carry."""
         if not self._packet_actions:
             return
-        rows = source.connection.execute(
+        rows = recording.messages.execute(
             "SELECT m.id, first_packet, last_packet, source_address, target_address "
             "FROM messages m JOIN channels c ON c.id = m.channel"
         )

@@ -16,9 +16,9 @@ from raftmon.driver.analysis.messages.lag import measure_lag
 from raftmon.driver.analysis.messages.query import MessageQuery
 from raftmon.driver.analysis.messages.reader import MessageReader, read_member_ids
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
-from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.messages.trace import WriteTrace
 from raftmon.driver.analysis.messages.unanswered import find_unanswered
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import is_finished, is_from_capture, list_systems, read_member_names
 from raftmon.monitor.raft.database.query import (
     Filter,
@@ -59,7 +59,7 @@ class TracedWrite:
 
 
 def list_messages(
-    source: MessageSource,
+    recording: Recording,
     query: MessageQuery,
     note: Callable[[str], None],
     before_wait: Callable[[], object] = lambda: None,
@@ -68,15 +68,15 @@ def list_messages(
 
     ``note`` receives remarks for the user. ``before_wait`` is called whenever ``follow`` has to wait for messages.
     """
-    wanted = _validate_query(query, source, note)
-    reader = _make_reader(query, source)
+    wanted = _validate_query(query, recording, note)
+    reader = _make_reader(query, recording)
     preview = None
     if query.preview is not None:
         from raftmon.driver.analysis.messages.rule_preview import RulePreview  # imports the rule engine
 
-        preview = RulePreview(query.preview, source, note)
+        preview = RulePreview(query.preview, recording, note)
 
-    rows = _select_rows(source, wanted, before_wait, follow=query.follow)
+    rows = _select_rows(recording, wanted, before_wait, follow=query.follow)
     if preview is not None:
         rows = (row for row in rows if preview.get_actions(row["id"]))
     if query.lost:
@@ -88,25 +88,25 @@ def list_messages(
     return MessageListing(_read_messages(rows, reader, preview, note), rule_summary)
 
 
-def trace_write(source: MessageSource, name: str, query: MessageQuery, note: Callable[[str], None]) -> TracedWrite:
+def trace_write(recording: Recording, name: str, query: MessageQuery, note: Callable[[str], None]) -> TracedWrite:
     """Follow the first write with this name within the query's times and term. Raises InputError if there is none.
 
     ``name`` is KEY, KEY=VALUE, or index:N of the log.
     """
     from raftmon.driver.analysis.messages.writes import find_write  # imports numpy
 
-    wanted = _validate_query(query, source, note)
-    reader = _make_reader(query, source)
-    write = find_write(source, name, wanted, note)
+    wanted = _validate_query(query, recording, note)
+    reader = _make_reader(query, recording)
+    write = find_write(recording, name, wanted, note)
 
-    trace = WriteTrace(source.connection, write, reader.arrivals)
+    trace = WriteTrace(recording.messages, write, reader.arrivals)
     trace.add_proposals()
     messages = [reader.read_step(*step) for step in trace.steps]
     return TracedWrite(trace, messages, reader.read_operations(write.message, write.position))
 
 
 def trace_operation(
-    source: MessageSource, name: str, query: MessageQuery, note: Callable[[str], None]
+    recording: Recording, name: str, query: MessageQuery, note: Callable[[str], None]
 ) -> tuple[OperationTrace, list[dict[str, Any]]] | None:
     """Return the trace of an operation such as ``op:17``, and its messages with the client's call and response.
 
@@ -114,37 +114,37 @@ def trace_operation(
     """
     from raftmon.driver.analysis.messages.operations import calls, listing, tracer  # imports numpy
 
-    call = calls.find_call(source, name, _validate_query(query, source, note), note)
+    call = calls.find_call(recording, name, _validate_query(query, recording, note), note)
     if call is None:
         return None
-    reader = _make_reader(query, source)
-    trace = tracer.OperationTracer(source, reader.arrivals, to_all_nodes=True).trace(call)
+    reader = _make_reader(query, recording)
+    trace = tracer.OperationTracer(recording, reader.arrivals, to_all_nodes=True).trace(call)
     return trace, listing.list_steps(trace, reader)
 
 
-def compute_statistics(source: MessageSource) -> dict[str, Any]:
+def compute_statistics(recording: Recording) -> dict[str, Any]:
     """Return the statistics of the complete recording, as ``--stats --format json`` prints them."""
-    return statistics(source.connection, source.began_ns) | {
-        "lag": measure_lag(source.connection, source.zero_ns),
-        "unanswered": find_unanswered(source.connection, source.zero_ns),
-        "losses": _count_losses(source),
-        "doubts": read_meta(source.connection).get("doubts", []),
-        "systems": sorted(list_systems(source.connection)),
-        "zero_ns": source.zero_ns,
-        "zero": source.zero,
-        "member_ids": read_member_ids(source.connection),
+    return statistics(recording.messages, recording.zero_ns) | {
+        "lag": measure_lag(recording.messages, recording.zero_ns),
+        "unanswered": find_unanswered(recording.messages, recording.zero_ns),
+        "losses": _count_losses(recording),
+        "doubts": read_meta(recording.messages).get("doubts", []),
+        "systems": sorted(list_systems(recording.messages)),
+        "zero_ns": recording.zero_ns,
+        "zero": recording.zero.name,
+        "member_ids": read_member_ids(recording.messages),
     }
 
 
-def _count_losses(source: MessageSource) -> dict[str, Any] | None:
+def _count_losses(recording: Recording) -> dict[str, Any] | None:
     """Return how many messages were lost or late. None for a capture, which does not show what was dropped."""
-    if is_from_capture(source.connection):
+    if is_from_capture(recording.messages):
         return None
-    rows = select_messages(source.connection, Filter())
-    stopped = list(filter(None, map(Arrivals(source.connection, source.capture).find, rows)))
+    rows = select_messages(recording.messages, Filter())
+    stopped = list(filter(None, map(Arrivals(recording.messages, recording.capture).find, rows)))
     fates = Counter(arrival.fate for arrival in stopped)
     longest_ns = max((arrival.late_ns for arrival in stopped), default=0)
-    copies, forged = source.connection.execute(
+    copies, forged = recording.messages.execute(
         "SELECT TOTAL(json_array_length(copies_ns)), (SELECT TOTAL(delivered) FROM forged) FROM messages"
     ).fetchone()
     return {
@@ -155,37 +155,37 @@ def _count_losses(source: MessageSource) -> dict[str, Any] | None:
     }
 
 
-def _validate_query(query: MessageQuery, source: MessageSource, note: Callable[[str], None]) -> Filter:
+def _validate_query(query: MessageQuery, recording: Recording, note: Callable[[str], None]) -> Filter:
     """Return the database filter of a query. Raises InputError if the query does not suit the recording."""
-    names = RecordedNames(source, note)
+    names = RecordedNames(recording, note)
     for field, node in (("from", query.sender), ("to", query.receiver)):
         if node is not None:
             names.check(field, node)
     if query.where is not None:
         parse_where(query.where, check_name=names.check)
-    if query.lost and is_from_capture(source.connection):
+    if query.lost and is_from_capture(recording.messages):
         raise InputError("--lost needs the monitor's own recording: name a run's folder, without --port")
-    return _make_filter(query, source)
+    return _make_filter(query, recording)
 
 
-def _make_filter(query: MessageQuery, source: MessageSource) -> Filter:
-    since_ns = None if query.since_s is None else source.zero_ns + int(query.since_s * 1e9)
-    until_ns = None if query.until_s is None else source.zero_ns + int(query.until_s * 1e9)
+def _make_filter(query: MessageQuery, recording: Recording) -> Filter:
+    since_ns = None if query.since_s is None else recording.zero_ns + int(query.since_s * 1e9)
+    until_ns = None if query.until_s is None else recording.zero_ns + int(query.until_s * 1e9)
     if query.around is not None:
         from raftmon.driver.analysis.messages.operations.calls import read_call  # imports numpy
 
-        call = read_call(source, query.around, "--around")
+        call = read_call(recording, query.around, "--around")
         since_ns = max(call.call_ns - _AROUND_NS, since_ns or 0)
         until_ns = min(call.end_ns + _AROUND_NS, until_ns if until_ns is not None else call.end_ns + _AROUND_NS)
     kinds = kinds_asked(query.kinds)
-    names_by_id = read_member_names(source.connection)
+    names_by_id = read_member_names(recording.messages)
     sender, receiver = (node and names_by_id.get(node, node) for node in (query.sender, query.receiver))
     return Filter(query.where, kinds, sender, receiver, query.term, since_ns, until_ns)
 
 
-def _make_reader(query: MessageQuery, source: MessageSource) -> MessageReader:
-    arrivals = Arrivals(source.connection, None if query.follow else source.capture)
-    return MessageReader(source.connection, source.zero_ns, arrivals)
+def _make_reader(query: MessageQuery, recording: Recording) -> MessageReader:
+    arrivals = Arrivals(recording.messages, None if query.follow else recording.capture)
+    return MessageReader(recording.messages, recording.zero_ns, arrivals)
 
 
 def _read_messages(
@@ -204,16 +204,18 @@ def _read_messages(
 
 
 def _select_rows(
-    source: MessageSource, wanted: Filter, before_wait: Callable[[], object], *, follow: bool
+    recording: Recording, wanted: Filter, before_wait: Callable[[], object], *, follow: bool
 ) -> Iterator[sqlite3.Row]:
     """Yield the rows that match. With ``follow``, wait for new ones until the recording is finished."""
     forged_shown = 0
     while True:
-        finished = is_finished(source.connection)
+        finished = is_finished(recording.messages)
         last_id = wanted.after_id
-        forged = select_forged(source.connection, wanted, source.zero_ns or None)[forged_shown:]
+        forged = select_forged(recording.messages, wanted, recording.zero_ns or None)[forged_shown:]
         forged_shown += len(forged)
-        for row in merge_by_time(select_messages(source.connection, wanted, zero_ns=source.zero_ns or None), forged):
+        for row in merge_by_time(
+            select_messages(recording.messages, wanted, zero_ns=recording.zero_ns or None), forged
+        ):
             if follow:
                 last_id = max(last_id, row["id"])
             yield row

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from raftmon.driver.analysis.anomalies.collect import RecordedGroup
-from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import list_replicating_groups
 from raftmon.monitor.raft.database.query import Filter, select_messages
 from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
@@ -82,15 +82,15 @@ def _has_value(row: sqlite3.Row, value: str | None) -> bool:
     return value == text_of(stored) or value.encode(errors="replace")[:KEPT_VALUE] in (stored, stored.strip(b'"'))
 
 
-def find_write(source: MessageSource, text: str, wanted: Filter, note: Callable[[str], None]) -> LoggedWrite:
+def find_write(recording: Recording, text: str, wanted: Filter, note: Callable[[str], None]) -> LoggedWrite:
     """Return the first write that ``text`` names within the times and term of ``wanted``. Raises InputError if none."""
     matches = [
         write
-        for write in _find_candidates(source, text)
+        for write in _find_candidates(recording, text)
         if (wanted.since_ns is None or write.time_ns >= wanted.since_ns)
         and (wanted.until_ns is None or write.time_ns <= wanted.until_ns)
         and wanted.term in (None, write.term)
-        and (wanted.where is None or _is_carried_by(source.connection, write, wanted.where))
+        and (wanted.where is None or _is_carried_by(recording.messages, write, wanted.where))
     ]
     if not matches:
         raise InputError(
@@ -109,8 +109,8 @@ def _is_carried_by(connection: sqlite3.Connection, write: LoggedWrite, where: st
     return any(row["id"] == write.message for row in select_messages(connection, at_its_time))
 
 
-def _find_candidates(source: MessageSource, text: str) -> list[LoggedWrite]:
-    connection = source.connection
+def _find_candidates(recording: Recording, text: str) -> list[LoggedWrite]:
+    connection = recording.messages
     if index := _INDEX.fullmatch(text):
         return find_by_index(connection, int(index[1]))
 

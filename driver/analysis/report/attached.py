@@ -7,18 +7,18 @@ import re
 import shutil
 from pathlib import Path
 
-from raftmon.driver.analysis.messages.source import MONITOR_CONFIG
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.monitor.config import MONITOR_CONFIG_FILE
 from raftmon.monitor.raft.database.location import MESSAGES_FILE
 from raftmon.monitor.stored_counters import COUNTERS_FILE
 from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.format_versions import RUN_FORMAT
 
 _CAPTURE = "packets.pcapng"
-_FILES = (MONITOR_CONFIG, COUNTERS_FILE, "events.jsonl", MESSAGES_FILE, _CAPTURE)
+_FILES = (MONITOR_CONFIG_FILE, COUNTERS_FILE, "events.jsonl", MESSAGES_FILE, _CAPTURE)
 
 
 def store_recording(recording: RunFolder, results: Results, store: Path) -> RunFolder:
@@ -33,7 +33,7 @@ def store_recording(recording: RunFolder, results: Results, store: Path) -> RunF
         if (recording.path / name).exists():
             _link_or_copy(recording.path / name, run.path / name)
 
-    monitor_config = recording.read(MONITOR_CONFIG)
+    monitor_config = recording.read(MONITOR_CONFIG_FILE)
     plan = {
         "format": RUN_FORMAT,
         "config": results.config,

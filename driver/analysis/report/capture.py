@@ -10,18 +10,17 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from raftmon.driver.analysis.account.reading import read_raft_of_source
+from raftmon.driver.analysis.account.reading import recall_raft
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.record import ClusterHealth, Diagnosis
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
-from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.report.inspection import add_findings, add_messages
 from raftmon.driver.analysis.report.templates import render
 from raftmon.driver.analysis.report.timeline import message_story
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.shared_copy import CLUSTER_OMISSION, copy_database
 from raftmon.monitor.packets.view import RST
 from raftmon.monitor.raft.database.location import MESSAGES_FILE
-from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _BINS = 300
@@ -56,7 +55,7 @@ def summarize_traffic(clusters: list[PeerTraffic]) -> TrafficSummary:
 
 
 def render_capture_report(
-    source: MessageSource,
+    recording: Recording,
     diagnosis: Diagnosis,
     traffic: TrafficSummary,
     title: str,
@@ -69,32 +68,31 @@ def render_capture_report(
     ``arguments`` name the capture and its options in the commands that the page shows.
     """
     if private_data:
-        return _render_page(source, diagnosis, traffic, title, arguments)
+        return _render_page(recording, diagnosis, traffic, title, arguments)
 
     traffic = traffic._replace(notes=[*traffic.notes, f"{CLUSTER_OMISSION.capitalize()}. --private-data includes them"])
     with tempfile.TemporaryDirectory(prefix="raftmon-shared-") as folder:
-        copy_database(source.connection, Path(folder, MESSAGES_FILE))
-        with open_messages(Path(folder, MESSAGES_FILE)) as connection:
-            shared = MessageSource(connection, source.folder, source.capture, source.names)
-            return _render_page(shared, diagnosis, traffic, title, arguments)
+        copy_database(recording.messages, Path(folder, MESSAGES_FILE))
+        database = Path(folder, MESSAGES_FILE)
+        shared = Recording(recording.folder, database=database, capture=recording.capture, names=recording.names)
+        return _render_page(shared, diagnosis, traffic, title, arguments)
 
 
 def _render_page(
-    source: MessageSource, diagnosis: Diagnosis, traffic: TrafficSummary, title: str, arguments: str
+    recording: Recording, diagnosis: Diagnosis, traffic: TrafficSummary, title: str, arguments: str
 ) -> str:
-    database = source.database
     notes: list[str] = []
     story: dict[str, Any] = {"faults": [], "said": [], "events": [], "members": diagnosis.members, "notes": notes}
-    raft = read_raft_of_source(source)
-    story |= message_story(database, raft, source.zero_ns, notes, with_indexes=False)
+    raft = recall_raft(recording)
+    story |= message_story(recording, raft, recording.zero_ns, notes, with_indexes=False)
     story.pop("indexes", None)  # they link clients' operations to entries
     story |= {"command_run": arguments, "end": story.get("rates", {}).get("stop", 0.0)}
 
     end_s = max(story["end"], traffic.story.get("end", story["end"]))
     story |= traffic.story | {"end": end_s}
     notes += traffic.notes
-    add_findings(story, diagnosis, source.zero_ns)
-    add_messages(story, database, source.capture, source.zero_ns)
+    add_findings(story, diagnosis, recording.zero_ns)
+    add_messages(story, recording)
 
     return render(
         "analysis/report/web/capture.html",

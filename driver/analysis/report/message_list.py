@@ -11,9 +11,9 @@ import math
 import sqlite3
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from functools import lru_cache
 from itertools import islice
-from pathlib import Path
 from typing import Any, TypedDict
 
 import numpy as np
@@ -23,13 +23,10 @@ from raftmon.driver.analysis.messages.arrivals import Arrivals, list_copies_ms
 from raftmon.driver.analysis.messages.formatting import format_context, format_copies, format_operation
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
-from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.recording import Recording
-from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.monitor.raft.database.contents import count_messages, read_member_names
 from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS, Filter, merge_by_time, select_forged
-from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.database.store import text_of
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import STEADY_KINDS
@@ -54,24 +51,16 @@ class MessageList(TypedDict):
     entries: list[str]
 
 
-def pack_messages(recording: Recording, zero_ns: int, *, where: str = "", live: bool = False) -> MessageList:
-    """Return ``pack_database`` for the files of a run."""
-    return pack_database(recording.folder.messages, recording.folder.packets, zero_ns, where=where, live=live)
-
-
 def pack_all_messages(recording: Recording, zero_ns: int) -> MessageList | None:
     """Return ``pack_messages``, or None if the messages cannot be read, or are so many that excerpts must be chosen."""
     try:
-        with open_messages(recording.folder.path) as record:
-            count = count_messages(record)
-        return pack_messages(recording, zero_ns) if count <= MAX_MESSAGES else None
+        return pack_messages(recording, zero_ns) if count_messages(recording.messages) <= MAX_MESSAGES else None
     except (InputError, sqlite3.Error):
         return None
 
 
-def pack_database(
-    path: Path,
-    capture: Path | None,
+def pack_messages(
+    recording: Recording,
     zero_ns: int,
     moments: Sequence[float] = (),
     *,
@@ -83,15 +72,16 @@ def pack_database(
     If there are too many, the list has those around ``moments`` (in s), or the newest if the run is ``live``. Raises
     InputError for an invalid filter or an unreadable recording.
     """
+    path, capture = recording.database, recording.capture
     if not path.is_file():
         return MessageList(count=0, listed=0, where=where, messages=[], entries=[])
 
-    if live or not (capture and is_capture(capture) and capture.stat().st_size <= _MAX_CAPTURE_BYTES):
+    if live or not (capture and capture.stat().st_size <= _MAX_CAPTURE_BYTES):
         capture = None
     try:
-        with DamageGuard("the list of messages"), open_messages(path) as record, uncollected():
+        with DamageGuard("the list of messages"), closing(recording.open_messages()) as record, uncollected():
             if where:
-                names = RecordedNames(MessageSource(record, path.parent), lambda _note: None)
+                names = RecordedNames(recording, lambda _note: None)
                 parse_where(where, check_name=names.check)
             count = _list_matching(record, where, zero_ns, limit=MAX_LIVE_MESSAGES if live else -1)
             if count > MAX_MESSAGES:

@@ -16,12 +16,8 @@ from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.operations.calls import read_calls
 from raftmon.driver.analysis.messages.operations.record import OperationTrace, PartRow
 from raftmon.driver.analysis.messages.operations.tracer import OperationTracer
-from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.recording import Recording
-from raftmon.monitor.packets.capture_reader import is_capture
-from raftmon.monitor.raft.database.location import locate_messages
-from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError
 
 MAX_TRACES = 600
@@ -72,22 +68,19 @@ def choose_operations(operations: Mapping[str, Any]) -> list[int]:
 
 def trace_operations(recording: Recording, indexes: Sequence[int], zero_ns: int) -> dict[int, PageTrace]:
     """Return the traces of a run's operations by index. Raises InputError if its messages cannot be read."""
-    folder = recording.folder.path
-    capture = recording.folder.packets
     traces = {}
     try:
-        with DamageGuard("the traces of operations"), open_messages(folder) as record:
-            source = MessageSource(record, folder)
-            tracer = OperationTracer(source, Arrivals(record, capture if is_capture(capture) else None))
-            calls = {call.index: call for call in read_calls(source, set(indexes))}
+        with DamageGuard("the traces of operations"):
+            tracer = OperationTracer(recording, Arrivals(recording.messages, recording.capture))
+            calls = {call.index: call for call in read_calls(recording, set(indexes))}
             deadline_s = time.thread_time() + _MAX_CPU_S
             for index in indexes:
                 if index in calls and time.thread_time() < deadline_s:
                     traces[index] = _place_trace(tracer.trace(calls[index]), zero_ns)
             return traces
     except sqlite3.Error as error:
-        raise InputError(f"{locate_messages(folder)} cannot be read ({error}); decode its capture again") from error
-    raise InputError(f"{locate_messages(folder)} cannot be read; decode its capture again")
+        raise InputError(f"{recording.database} cannot be read ({error}); decode its capture again") from error
+    raise InputError(f"{recording.database} cannot be read; decode its capture again")
 
 
 def _place_trace(trace: OperationTrace, zero_ns: int) -> PageTrace:

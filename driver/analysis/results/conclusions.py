@@ -31,6 +31,7 @@ from raftmon.driver.quantities import counted, enumerate_nodes
 from raftmon.driver.storage.crashes import KNOWN_CRASH, list_crashes
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.incidents import Incident, tell_incidents
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.repetition import make_fault_namer
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import CheckerRow, ExplanationRow, StoredResults
@@ -98,7 +99,7 @@ def list_conclusions(
     for note in results.get("notes", ()):
         topic = note["topic"]
         conclusions.append(Conclusion(topic, None, note["text"].removeprefix(f"{topic}: ")))
-    incidents = recall_incidents(folder, results)
+    incidents = recall_incidents(Recording() if folder is None else Recording(folder), results)
     told = list(map(make_fault_namer(folder), tell_incidents(incidents))) if with_incidents else []
     conclusions += [Conclusion(AVAILABILITY, None, text) for text in told + _describe_availability(results, incidents)]
 

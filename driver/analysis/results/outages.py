@@ -15,12 +15,10 @@ from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.outages import OUTAGE_MS, read_requests
-from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind, order_incidents
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.stored_results import OutageRow, StoredResults
-from raftmon.monitor.raft.database.reading import open_if_readable
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.monitor.stored_counters import StoredCounters
 from raftmon.setup.errors import InputError
@@ -38,17 +36,17 @@ class Downtime:
     write_incidents: Sequence[Incident] = ()  # in which only the writes failed
 
 
-def recall_incidents(folder: RunFolder | None, results: StoredResults) -> list[Incident]:
+def recall_incidents(recording: Recording, results: StoredResults) -> list[Incident]:
     """Return the incidents in a run's results, also those of writes. If it has none stored, they are computed."""
     if results.get("incidents") is not None:
         with DamageGuard("the stored incidents"):
             rows = [*results["incidents"], *results.get("write_incidents", ())]
             return order_incidents(map(Incident.from_json, rows))
-    if folder is None or not folder.history.exists():
+    if not recording.folder.history.exists():
         return list(map(_read_outage, results.get("outages", ())))
 
     with contextlib.suppress(InputError), DamageGuard("the incidents"):  # the verdict reports a damaged history
-        return list(read_incidents(folder, results))
+        return list(read_incidents(recording, results))
     return []
 
 
@@ -59,30 +57,31 @@ def _read_outage(row: OutageRow) -> Incident:
 
 
 def read_incidents(
-    folder: RunFolder, results: StoredResults, counters: StoredCounters | None = None, least_ms: float = OUTAGE_MS
+    recording: Recording, results: StoredResults, counters: StoredCounters | None = None, least_ms: float = OUTAGE_MS
 ) -> Sequence[Incident]:
     """Return the incidents of a run, the cluster's first. Raises InputError if its history cannot be read.
 
     For a run that goes on, give its ``began_ns`` and ``faults`` so far as ``results``, and as ``counters`` its
     monitor's ``stats() | windows()``.
     """
+    folder = recording.folder
     has_history = folder.history.exists() and folder.history.stat().st_size
-    history = read_history(folder.history) if has_history else History(())
+    history = recording.history if has_history else History(())
     if counters is not None:
         caught_up(folder.path)
-    account = read_account(folder, results, counters)
-    return add_outages(account, folder, history, RunFacts.from_json(results), least_ms).incidents
+    account = read_account(recording, results, counters)
+    return add_outages(account, recording, history, RunFacts.from_json(results), least_ms).incidents
 
 
 def add_outages(
-    account: Account, folder: RunFolder, history: History, facts: RunFacts, least_ms: float = OUTAGE_MS
+    account: Account, recording: Recording, history: History, facts: RunFacts, least_ms: float = OUTAGE_MS
 ) -> Downtime:
     """Join the outages in a history with an account. A live run is measured up to its last event."""
-    timeout_ns = round(folder.config.get("op_timeout_s", 2.0) * 1e9)
+    timeout_ns = round(recording.settings.op_timeout_s * 1e9)
     waits = [
         (each["start_ns"], each["stop_ns"], each["at_least"]) for each in facts.connection_waits if each["is_outage"]
     ]
-    everyone = list(read_requests(history, timeout_ns, work_ended_ns(folder.config, facts), waits))
+    everyone = list(read_requests(history, timeout_ns, work_ended_ns(recording.folder.config, facts), waits))
     found = [(requests, outage) for requests in everyone for outage in requests.find_outages(account.zero_ns, least_ms)]
     refusals = list(find_refused_writes(everyone[0], account.zero_ns))
     if not found and not refusals:
@@ -99,27 +98,27 @@ def add_outages(
     asked = [own.node for own in everyone if own.node and len(own.select_calls(account.zero_ns, own.end_ns))]
     incidents: list[Incident] = []
     rows = []
-    with open_if_readable(folder.path) as wire:
-        packets = read_packets(account, wire)
-        investigation = Investigation(account, packets, wire)
-        of_writes = [investigation.explain_refusals(*each) for each in refusals]
-        for requests, outage in found:
-            incident = investigation.explain(outage, read_waiting(account, requests, outage))
-            if not incident.causes and requests.has_only_refusals(*account.locate(outage)):
-                continue
-            is_slow = requests.is_answered[requests.select_calls(*account.locate(outage))].all()
-            if is_slow and not incident.causes and outage.ms < least_ms + TRIPS_PER_CALL * account.latency_ns / 1e6:
-                continue  # a call over long links takes that long
-            is_of_writes = any(each.measure_shared_ms(outage.start_s, outage.end_s) for each in of_writes)
-            if is_of_writes and not incident.causes and requests.has_only_errors(*account.locate(outage)):
-                continue  # the clients happened to send nothing but writes
-            if incident.node is None and len(asked) == 1 < len(account.members):
-                incident = replace(incident, only_asked=asked[0])
-            own_ms, waited_ms = _measure_news_ms(incident, [each for each in incidents if each.node is None])
-            if own_ms >= least_ms:
-                incidents.append(incident)
-            if own_ms >= least_ms or own_ms + waited_ms < least_ms:
-                rows.append(_tabulate(incident, account, packets.stalls, timeout_ns))
+    wire = recording.messages if recording.has_messages else None
+    packets = read_packets(account, wire)
+    investigation = Investigation(account, packets, wire)
+    of_writes = [investigation.explain_refusals(*each) for each in refusals]
+    for requests, outage in found:
+        incident = investigation.explain(outage, read_waiting(account, requests, outage))
+        if not incident.causes and requests.has_only_refusals(*account.locate(outage)):
+            continue
+        is_slow = requests.is_answered[requests.select_calls(*account.locate(outage))].all()
+        if is_slow and not incident.causes and outage.ms < least_ms + TRIPS_PER_CALL * account.latency_ns / 1e6:
+            continue  # a call over long links takes that long
+        is_of_writes = any(each.measure_shared_ms(outage.start_s, outage.end_s) for each in of_writes)
+        if is_of_writes and not incident.causes and requests.has_only_errors(*account.locate(outage)):
+            continue  # the clients happened to send nothing but writes
+        if incident.node is None and len(asked) == 1 < len(account.members):
+            incident = replace(incident, only_asked=asked[0])
+        own_ms, waited_ms = _measure_news_ms(incident, [each for each in incidents if each.node is None])
+        if own_ms >= least_ms:
+            incidents.append(incident)
+        if own_ms >= least_ms or own_ms + waited_ms < least_ms:
+            rows.append(_tabulate(incident, account, packets.stalls, timeout_ns))
 
     node_rows = sorted((row for row in rows if "node" in row), key=lambda row: row["start_s"])
     outages = [row for row in rows if "node" not in row]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from raftmon.driver.analysis.messages.source import MONITOR_CONFIG
 from raftmon.driver.analysis.results.live_warnings import NO_PACKETS
 from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import Counters, describe_interventions, is_encrypted
@@ -16,6 +15,7 @@ from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import NoteRow
+from raftmon.monitor.config import MONITOR_CONFIG_FILE
 from raftmon.monitor.fidelity import Spoils, find_disturbances
 from raftmon.monitor.packets.tls_share import ENCRYPTED
 
@@ -25,7 +25,7 @@ _NO_HISTORY = "what clients saw was not checked"
 def judge_recording(folder: RunFolder) -> Results:
     """Return the results of an attached monitor. *Valid* means that its rules acted and Raft's invariants held."""
     counters = folder.counters()
-    config = folder.read(MONITOR_CONFIG)
+    config = folder.read(MONITOR_CONFIG_FILE)
     no_operations = History([])
 
     results = wire_results(folder, no_operations, workload="")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from raftmon.driver.analysis.account.reading import read_raft_of_run
+from raftmon.driver.analysis.account.reading import recall_raft
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.analysis.anomalies.explain import Explanation, explain_results
 from raftmon.driver.analysis.results.rule_outcomes import (
@@ -16,6 +16,7 @@ from raftmon.driver.analysis.verdict.stores import store_words
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.crashes import list_crashes
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.system_title import read_system
 
@@ -26,7 +27,7 @@ def explain_anomalies(
     """Return an explanation for each *invalid* result. Times count from ``began_ns``, or from the first call."""
     calls = history.columns.call_ns
     zero_ns = began_ns or (int(calls.min()) if len(calls) else 0)
-    together = read_raft_of_run(folder).overlaps if any(result.valid is Valid.NO for result in results) else ()
+    together = recall_raft(Recording(folder)).overlaps if any(result.valid is Valid.NO for result in results) else ()
     explanations = explain_results(folder.path, results, history, store_words(folder), zero_ns, together)
     for position, explanation in enumerate(explanations):
         if explanation.checker == RECOVERY and (crashes := list_crashes(folder)):

@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.analysis.account.reading import read_account, read_raft_of_run
+from raftmon.driver.analysis.account.reading import read_account, recall_raft
 from raftmon.driver.analysis.anomalies.explain import Explanation, tampered
 from raftmon.driver.analysis.applications.causes import explain_applications
 from raftmon.driver.analysis.applications.verdict import check_applications
@@ -139,8 +139,9 @@ def judge_cluster(folder: RunFolder, facts: RunFacts, *, trusted: bool = True) -
 
     # The checkers turn their copy of the history into objects. Those are released before the messages are read.
     results = run_checkers(folder, copy.copy(history), workload, list(plan.get("nodes", {})), trusted=trusted)
-    raft = read_raft_of_run(folder)
-    account = read_account(folder, parse_results(facts.to_json()))
+    recording = Recording(folder)
+    raft = recall_raft(recording)
+    account = read_account(recording, parse_results(facts.to_json()))
     facts = replace(facts, faults=with_terms(facts.faults, raft, facts.ended_ns, account.faults))
     timed_rules = with_terms(
         rule_windows(monitor, facts.began_ns, facts.ended_ns), raft, facts.ended_ns, account.faults
@@ -156,7 +157,7 @@ def judge_cluster(folder: RunFolder, facts: RunFacts, *, trusted: bool = True) -
     disturbed = _describe_disturbed_times(folder, history) + describe_stalls(log, facts.began_ns)
     downtime = Downtime()
     if facts.began_ns is not None and facts.ended_ns is not None:
-        downtime = add_outages(account, folder, history, facts)
+        downtime = add_outages(account, recording, history, facts)
     outages = list(downtime.outages)
     results += check_experiment(history, facts.faults, monitor, requires_acts=facts.requires_acts)
     # Availability is reported, but is no part of the verdict.

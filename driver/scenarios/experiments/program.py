@@ -6,7 +6,7 @@ import time
 from dataclasses import asdict, replace
 from pathlib import Path
 
-from raftmon.driver.analysis.account.reading import require_raft_of_run
+from raftmon.driver.analysis.account.reading import require_raft
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.readers.formats import read_history
@@ -27,6 +27,7 @@ from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentFindings, ExperimentSettings
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.single_run import row_of
 from raftmon.setup.util.eventlog import open_event_log
@@ -114,7 +115,7 @@ class ExperimentExecution(ScenarioExecution):
         history = read_history(folder.path)
         facts = replace(self._program.facts, began_ns=int(history.columns.call_ns.min()))
         results = conclude(folder, facts, open_event_log(folder.events, "driver"), keep_data=False)
-        measured = asdict(measure(successes(history), window, require_raft_of_run(folder)))
+        measured = asdict(measure(successes(history), window, require_raft(Recording(folder))))
         row = row_of(results.to_json())
         measured["longest_outage_ms"] = row.outage_ms
 

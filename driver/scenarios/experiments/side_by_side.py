@@ -12,11 +12,12 @@ from typing import Any
 import numpy as np
 
 from raftmon.adapters.registry import system_kind
-from raftmon.driver.analysis.account.reading import require_raft_of_run
+from raftmon.driver.analysis.account.reading import require_raft
 from raftmon.driver.histories.outages import answer_times
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, TIMERS_OF_2021
 from raftmon.driver.storage.older_runs.config import FORMER_COMPARED_FAULTS
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell, Matrix
@@ -150,7 +151,7 @@ def _read_course(folder: RunFolder) -> Course:
 
     bins = min(_MOST_BINS, round(duration_s / _SHORTEST_BIN_S))
     answers, _ = np.histogram((answer_times(read_history(folder.path)) - began_ns) / 1e9, bins, (0, duration_s))
-    raft = require_raft_of_run(folder)
+    raft = require_raft(Recording(folder))
     lost = [each.candidacy for each in raft.elections if each.victory is None and each.candidacy.group == raft.group]
     return Course(
         duration_s=duration_s,

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.analysis.account.present import read_present
 from raftmon.driver.search.messages.steps import AGAIN, DO, GIVE, LOSE
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -196,7 +196,7 @@ def nodes_now(folder: Path, alive: Collection[str], groups: str = "") -> list[No
         contextlib.suppress(sqlite3.OperationalError),  # nothing was recorded yet
         open_messages(folder) as record,
     ):
-        present = read_present(RunFolder(folder))
+        present = read_present(Recording.open(folder))
         # ZooKeeper's elections appear as a second group. Show each of its nodes once, by the newest message.
         is_one_cluster = {node.group for node in present} == _ONE_CLUSTER
         newest_group = dict(record.execute(_LATEST)) if is_one_cluster else {}

@@ -56,7 +56,9 @@ class LiveConnection(sqlite3.Connection):
         return super().execute(sql, parameters)
 
     def __del__(self) -> None:
-        self.close()  # a reader has nothing to commit, so its owner need not close it
+        # A reader has nothing to commit, so its owner need not close it.
+        with contextlib.suppress(sqlite3.ProgrammingError):  # the file could not be opened
+            self.close()
 
 
 SCHEMA_VERSION = 3

@@ -317,7 +317,9 @@ def test_a_run_decoded_from_its_packets_has_one_time_base(
     (tmp_path / "history.jsonl").write_text("\n".join(map(json.dumps, operation)))
     assert main(["timeline", str(tmp_path)]) == 0
     assert "-0.050 s  status  n0 does not respond" in capsys.readouterr().out
-    assert _call_json(tmp_path, "--around", "0") == _call_json(run, "--around", "0")
+    around, same = (json.loads(_call_json(folder, "--around", "0")) for folder in (tmp_path, run))
+    assert [(each["id"], each["at_s"]) for each in around] == [(each["id"], each["at_s"]) for each in same]
+    assert {each["zero_ns"] for each in around} == {5_300_000_000}
 
 
 def test_a_misspelt_kind_is_no_empty_answer(tmp_path, capsys):

@@ -10,6 +10,7 @@ import pytest
 from raftmon.driver.analysis.account.present import read_present
 from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.cli.top import screen
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.tracker import Tracker
@@ -62,7 +63,7 @@ def test_rates_are_of_the_interval_and_removed_rules_are_left_out() -> None:
 
 def test_nodes_and_rare_messages_come_from_the_record(tmp_path: Path) -> None:
     messages = record(tmp_path / "messages.sqlite")
-    text = drawn("a run", STATS, BEFORE, 1.0, messages, 5_000_000_000, present=read_present(RunFolder(tmp_path)))
+    text = drawn("a run", STATS, BEFORE, 1.0, messages, 5_000_000_000, present=read_present(Recording.open(tmp_path)))
     assert [row[:4] for row in rows(text) if row[0] in ("n1", "n2")] == [
         ["n1", "★", "leader", "3"],
         ["n2", "follower", "3", "0"],
@@ -79,7 +80,7 @@ def test_a_leader_that_ended_without_a_message_is_not_shown_as_one(tmp_path, eve
     record(tmp_path / "messages.sqlite").close()
     folder = RunFolder(tmp_path)
     folder.events.write_text(json.dumps({"time_ns": 3_000_000_000, "node": "n1", **event}) + "\n")
-    text = drawn("a run", STATS, present=read_present(folder))
+    text = drawn("a run", STATS, present=read_present(Recording(folder)))
     assert ["n1", role, "3", "0", "0"] in rows(text)
 
 

@@ -14,8 +14,7 @@ from raftmon.driver.analysis.health.members.network import PeerNetwork, read_net
 from raftmon.driver.analysis.health.members.roster import ETCD_PEER_PORT
 from raftmon.driver.analysis.health.visibility.run import read_run
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
-from raftmon.driver.analysis.messages.source import MessageSource
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.database.contents import find_time_span_ns, list_systems, read_wall_offset_ns
 from raftmon.monitor.raft.database.query import read_meta
@@ -29,37 +28,37 @@ _VOTES_BEFORE = """
 _LEAD_IN_S = 0.2  # before a run's first operation or fault; it has the last heartbeats of the healthy cluster
 
 
-def read_clusters(source: MessageSource) -> list[PeerTraffic]:
+def read_clusters(recording: Recording) -> list[PeerTraffic]:
     """Return the traffic of each cluster. The list is empty if the recording has none between members."""
-    database = source.connection
-    zero_utc_ns = source.zero_ns + read_wall_offset_ns(database)
+    database = recording.messages
+    zero_utc_ns = recording.zero_ns + read_wall_offset_ns(database)
 
-    packets = iter(()) if source.capture is None else read_capture(source.capture)
+    packets = iter(()) if recording.capture is None else read_capture(recording.capture)
     first = list(itertools.islice(packets, 1))
     reader = HeaderReader(zero_utc_ns)
-    names = KnownNames(database, source.names)
+    names = KnownNames(database, recording.names)
     network = read_network(itertools.chain(first, packets), reader, names, read_meta(database).get("ports", ()))
-    period = _find_period(source, network)
+    period = _find_period(recording, network)
     if period is None:
         return []
 
     groups = [name for (name,) in database.execute(_GROUPS)] or [""]
-    replications = read_replications(database, groups[0], source.zero_ns, period)
+    replications = read_replications(database, groups[0], recording.zero_ns, period)
     pairs = [*network.links, *((each.leader, each.follower) for each in replications)]
     everyone = {member for pair in pairs for member in pair}
     clusters = [everyone]
     absent = {}
-    if source.folder is None:
+    if not recording.has_folder:
         namesakes = [(member, names.shorten(member)) for member in everyone]
         clusters = split_into_clusters([*pairs, *namesakes, network.roster.unpaired]) or clusters
         seen = set(map(names.shorten, everyone))
-        absent = {name: address for address, name in source.names.items() if name not in seen}
+        absent = {name: address for address, name in recording.names.items() if name not in seen}
 
     return [
         PeerTraffic(
             database=database,
             groups=groups,
-            zero_ns=source.zero_ns,
+            zero_ns=recording.zero_ns,
             zero_utc_ns=zero_utc_ns,
             period=period,
             network=network.select(members, period),
@@ -67,43 +66,45 @@ def read_clusters(source: MessageSource) -> list[PeerTraffic]:
             foreign=everyone - members,
             listed_learners=reader.learners,
             peer_urls={(reader.to_endpoint(code).host, urls): seen for (code, urls), seen in reader.peer_urls.items()},
-            named=set(source.names.values()),
+            named=set(recording.names.values()),
             absent=absent if members is clusters[0] else {},
-            run=read_run(source),
+            run=read_run(recording),
             is_etcd="etcd" in list_systems(database) or ETCD_PEER_PORT in network.ports,
             is_from_monitor=any("->" in packet.interface for packet in first),
-            capture=source.capture,
+            capture=recording.capture,
         )
         for members in clusters
     ]
 
 
-def _find_period(source: MessageSource, network: PeerNetwork) -> Interval | None:
+def _find_period(recording: Recording, network: PeerNetwork) -> Interval | None:
     """Return the time of the recording, without that in which the cluster was starting."""
     tables = (*network.links.values(), *network.undelivered.values())
     times_s = [time_s for rows in tables if rows for time_s in rows.period]
-    times_s += [(time_ns - source.zero_ns) / 1e9 for time_ns in find_time_span_ns(source.connection) or ()]
+    times_s += [(time_ns - recording.zero_ns) / 1e9 for time_ns in find_time_span_ns(recording.messages) or ()]
     if not times_s:
         return None
     period = Interval(min(times_s), max(times_s))
-    if source.folder is None or source.began_ns is None:
+    if not recording.has_folder or recording.began_ns is None:
         return period
 
-    faults_ns = [fault.get("start_ns") for fault in RunFolder(source.folder).results().get("faults", ())]
-    start_ns = min([source.began_ns, *(time_ns + source.run_offset_ns for time_ns in faults_ns if time_ns)])
-    start_s = (start_ns - source.zero_ns) / 1e9 - _LEAD_IN_S
-    if start_s < period.start_s and (formed_s := _find_formation_s(source, network)):  # an attached monitor came first
+    faults_ns = [fault.get("start_ns") for fault in recording.folder.results().get("faults", ())]
+    start_ns = min([recording.began_ns, *(time_ns for time_ns in faults_ns if time_ns)])
+    start_s = (start_ns - recording.zero_ns) / 1e9 - _LEAD_IN_S
+    if start_s < period.start_s and (
+        formed_s := _find_formation_s(recording, network)
+    ):  # an attached monitor came first
         start_s = formed_s
     return Interval(start_s, period.end_s) if period.start_s < start_s < period.end_s else period
 
 
-def _find_formation_s(source: MessageSource, network: PeerNetwork) -> float | None:
+def _find_formation_s(recording: Recording, network: PeerNetwork) -> float | None:
     """Return when a new cluster got its first leader, unless rules may have put that off."""
     members = {member for link in network.links for member in link}
-    formed_ns = find_formation_ns(source.connection, len(members))
+    formed_ns = find_formation_ns(recording.messages, len(members))
     if formed_ns is None:
         return None
-    formed_s = (formed_ns - source.zero_ns) / 1e9
+    formed_s = (formed_ns - recording.zero_ns) / 1e9
     has_dropped = any(rows and rows.period.start_s < formed_s for rows in network.undelivered.values())
     return None if has_dropped else formed_s
 

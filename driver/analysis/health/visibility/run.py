@@ -8,16 +8,15 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.analysis.account.reading import list_freezes
 from raftmon.driver.analysis.faults import ActedFault, read_faults
-from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.results.outages import recall_incidents
 from raftmon.driver.storage.incidents import Incident
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.bottleneck import BottleneckWords, describe_bottleneck, get_bottleneck
 from raftmon.setup.util.run_log import RunLog
 
 
 class Overload(NamedTuple):
-    """The time in which the monitor limited the cluster, on the clock of the message database."""
+    """The time in which the monitor limited the cluster."""
 
     start_ns: int
     stop_ns: int
@@ -39,38 +38,37 @@ class RunRecords:
     freezes: Sequence[tuple[int, int]] = ()  # see ``list_freezes``
 
 
-def read_run(source: MessageSource) -> RunRecords:
+def read_run(recording: Recording) -> RunRecords:
     """Return the records in a recording's folder."""
-    if source.folder is None:
+    if not recording.has_folder:
         return RunRecords()
-    folder = RunFolder(source.folder)
+    folder = recording.folder
     results = folder.results()
-    offset_ns = source.run_offset_ns
-    incidents = recall_incidents(folder, results)
+    incidents = recall_incidents(recording, results)
     counters: Mapping[str, Any] = results.get("monitor") or {}
     stall_s = (counters.get("stalls_ms") or {}).get("monitor", 0) / 1e3
     packet_s = (counters.get("own_time_us") or {}).get("max", 0) / 1e6
     wait_s = counters["load"]["wait_ms"]["max"] / 1e3 if "load" in counters else 0
-    log = folder.read_log(offset_ns)
+    log = recording.log
     return RunRecords(
         log=log,
-        injections=read_faults(folder, offset_ns),
+        injections=read_faults(folder),
         incidents=incidents if incidents or results.get("operations") else None,
-        is_own_cluster=bool(results.get("config")) and not results["config"].get("attached"),
+        is_own_cluster=bool(results.get("config")) and not recording.is_attached,
         disturbances=results.get("disturbed") or (),
         monitor_delay_s=max(stall_s, packet_s, wait_s),
-        overload=_read_overload(counters, offset_ns),
+        overload=_read_overload(counters),
         freezes=list_freezes(log, counters),
     )
 
 
-def _read_overload(counters: Mapping[str, Any], offset_ns: int) -> Overload | None:
+def _read_overload(counters: Mapping[str, Any]) -> Overload | None:
     bottleneck = get_bottleneck(counters)
     if bottleneck is None:
         return None
     return Overload(
-        start_ns=bottleneck["first_ns"] + offset_ns,
-        stop_ns=bottleneck["last_ns"] + offset_ns,
+        start_ns=bottleneck["first_ns"],
+        stop_ns=bottleneck["last_ns"],
         longest_wait_s=bottleneck["wait_ms"]["max"] / 1e3,
         words=describe_bottleneck(bottleneck, counters.get("rule_owners") or {}),
     )

@@ -10,11 +10,12 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.messages.formatting import shorten
-from raftmon.driver.analysis.messages.source import MessageSource, timed_lines
 from raftmon.driver.histories.operation import NEVER, Outcome
 from raftmon.driver.histories.outages import SESSIONS
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.query import Filter
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.json_lines import json_lines
 
 _NAME = re.compile(r"op:(?:(?P<index>\d{1,18})|slowest(?:-(?P<function>[\w-]+))?)")
 _SHOWN_VALUE = 60
@@ -75,13 +76,14 @@ def _format_value(value: Any) -> str:
     return shorten(value if isinstance(value, str) else orjson.dumps(value).decode(), _SHOWN_VALUE)
 
 
-def read_calls(source: MessageSource, indexes: Container[int] | None = None) -> Iterator[ClientCall]:
+def read_calls(recording: Recording, indexes: Container[int] | None = None) -> Iterator[ClientCall]:
     """Yield the operations of a run in the order of their ends: all, or those whose invocations have these indexes."""
-    assert source.folder is not None
     waiting: dict[Any, ClientCall] = {}
     last_ns = 0
-    for event in timed_lines(source.folder / "history.jsonl"):
-        time_ns = event["time_ns"] + source.run_offset_ns
+    for event in json_lines(recording.folder.history):
+        time_ns = event.get("time_ns")
+        if not isinstance(time_ns, int):
+            continue
         last_ns = max(last_ns, time_ns)
         if event.get("type") == "invoke":
             if indexes is None or event.get("index") in indexes:
@@ -118,22 +120,22 @@ def _end_call(call: ClientCall, event: dict[str, Any], time_ns: int) -> None:
     )
 
 
-def read_call(source: MessageSource, index: int, option: str) -> ClientCall:
+def read_call(recording: Recording, index: int, option: str) -> ClientCall:
     """Return the operation that event ``index`` invokes. If there is none, raise InputError with ``option``."""
-    _require_history(source, option)
-    call = next(read_calls(source, {index}), None)
+    _require_history(recording, option)
+    call = next(read_calls(recording, {index}), None)
     if call is None:
-        indexes = (call.index for call in read_calls(source))
+        indexes = (call.index for call in read_calls(recording))
         nearest = min(indexes, key=lambda other: abs(other - index), default=None)
         example = "" if nearest is None else f", such as {nearest}"
         raise InputError(
-            f"{option}: there is no operation {index} in {source.folder}/history.jsonl: "
+            f"{option}: there is no operation {index} in {recording.folder.history}: "
             f"give the index of an invocation{example}"
         )
     return call
 
 
-def find_call(source: MessageSource, name: str, wanted: Filter, note: Callable[[str], None]) -> ClientCall | None:
+def find_call(recording: Recording, name: str, wanted: Filter, note: Callable[[str], None]) -> ClientCall | None:
     """Return the operation ``op:N``, ``op:slowest`` or ``op:slowest-FUNCTION``. None if the name has another form.
 
     The slowest is chosen among those that were called within the times of ``wanted``. Raises InputError.
@@ -143,11 +145,11 @@ def find_call(source: MessageSource, name: str, wanted: Filter, note: Callable[[
         return None
     option = f"--trace {name}"
     if match["index"]:
-        return read_call(source, int(match["index"]), option)
+        return read_call(recording, int(match["index"]), option)
 
-    _require_history(source, option)
+    _require_history(recording, option)
     period = range(wanted.since_ns or 0, wanted.until_ns or NEVER)
-    calls = [call for call in read_calls(source) if call.call_ns in period and call.function not in SESSIONS]
+    calls = [call for call in read_calls(recording) if call.call_ns in period and call.function not in SESSIONS]
     if not calls:
         raise InputError(f"{option}: no operation was called in this period: check the run, --since and --until")
     candidates = [call for call in calls if match["function"] in (None, call.function)]
@@ -162,6 +164,6 @@ def find_call(source: MessageSource, name: str, wanted: Filter, note: Callable[[
     return candidates[0]
 
 
-def _require_history(source: MessageSource, option: str) -> None:
-    if source.folder is None or not (source.folder / "history.jsonl").exists():
+def _require_history(recording: Recording, option: str) -> None:
+    if not recording.folder.history.exists():
         raise InputError(f"{option} needs a run with a history: name a run's folder")

@@ -14,8 +14,8 @@ import orjson
 
 from raftmon.driver.analysis.anomalies.collect import find_logged_names, select_with_value
 from raftmon.driver.analysis.messages.operations.calls import ClientCall, read_calls
+from raftmon.driver.analysis.messages.operations.lookup import MessageLookup
 from raftmon.driver.analysis.messages.operations.record import OperationTrace, WaitStage
-from raftmon.driver.analysis.messages.operations.recording import Recording
 from raftmon.driver.analysis.messages.trace import TraceStep, WriteTrace
 from raftmon.driver.analysis.messages.writes import LoggedWrite, find_by_index
 from raftmon.driver.histories.operation import NEVER, Outcome
@@ -34,10 +34,10 @@ _OF_KEY = """
 class LogPath:
     """Traces the operations whose key and value are in an entry. With ``to_all_nodes``, also after their response."""
 
-    def __init__(self, recording: Recording, *, to_all_nodes: bool) -> None:
-        self._recording = recording
+    def __init__(self, lookup: MessageLookup, *, to_all_nodes: bool) -> None:
+        self._lookup = lookup
         self._to_all_nodes = to_all_nodes
-        self._find_names = cache(lambda key: orjson.dumps(find_logged_names(recording.connection, key)).decode())
+        self._find_names = cache(lambda key: orjson.dumps(find_logged_names(lookup.connection, key)).decode())
 
     def follow(self, trace: OperationTrace) -> bool:
         """Add the steps and parts of the operation, and return whether any message carries it."""
@@ -56,12 +56,12 @@ class LogPath:
 
         first = trace.steps[0].message
         if first["time_ns"] > call.end_ns:
-            seen = self._recording.format_time(first["time_ns"])
+            seen = self._lookup.format_time(first["time_ns"])
             trace.remarks.append(f"Its first message left {first['source']} only at {seen}.")
         elif proposal is not None:
             self._add_forwarding(trace, proposal)
         elif trace.entry is not None:
-            written_ns = self._recording.find_written_ns(first)
+            written_ns = self._lookup.find_written_ns(first)
             trace.add_part(WaitStage.REQUEST, written_ns, f"{first['source']} sends entry {trace.entry.write.index}")
             self._add_replication(trace, trace.entry, first["source"])
         if not call.is_answered or trace.entry is None or trace.entry.committed_by is None:
@@ -69,10 +69,10 @@ class LogPath:
         return True
 
     def _trace_entry(self, write: LoggedWrite, call: ClientCall) -> WriteTrace:
-        recording = self._recording
+        lookup = self._lookup
         until_ns = NEVER if self._to_all_nodes else call.end_ns + _AFTERMATH_NS
-        members = recording.members[write.group]
-        return WriteTrace(recording.connection, write, recording.arrivals, members=members, until_ns=until_ns)
+        members = lookup.members[write.group]
+        return WriteTrace(lookup.connection, write, lookup.arrivals, members=members, until_ns=until_ns)
 
     def _find_late_messages(self, trace: OperationTrace) -> tuple[sqlite3.Row | None, LoggedWrite | None]:
         """Search beyond the operation's end, until a later operation with the same arguments could be the origin."""
@@ -94,7 +94,7 @@ class LogPath:
 
     def _carries_request_id(self, message: sqlite3.Row) -> bool:
         query = "SELECT 1 FROM entries WHERE message = ? AND request_id IS NOT NULL"
-        return self._recording.connection.execute(query, (message["id"],)).fetchone() is not None
+        return self._lookup.connection.execute(query, (message["id"],)).fetchone() is not None
 
     def _list_retries(self, call: ClientCall) -> list[ClientCall]:
         """Return the later operations that write one of this one's keys and values, the earliest first."""
@@ -104,7 +104,7 @@ class LogPath:
     @cached_property
     def _calls_by_write(self) -> dict[str, list[ClientCall]]:
         calls = defaultdict(list)
-        for call in read_calls(self._recording.source):
+        for call in read_calls(self._lookup.recording):
             if call.value is not None:
                 for written in _list_arguments(call):
                     calls[repr(written)].append(call)
@@ -115,7 +115,7 @@ class LogPath:
         for key, value in _list_arguments(call):
             names = self._find_names(spell_as_recorded(str(key)))
             parameters = (call.call_ns, until_ns, str(key), names)
-            rows = self._recording.connection.execute(_OF_KEY, parameters).fetchall()
+            rows = self._lookup.connection.execute(_OF_KEY, parameters).fetchall()
             proposed = [row for row in rows if row["kind"] == "MsgProp" and call.node in (None, row["source"])]
             appended = [row for row in rows if row["kind"] == "MsgApp"]
 
@@ -130,7 +130,7 @@ class LogPath:
 
             write = self._find_new_entry(entries)
             if own is not None:
-                return self._recording.read(own["message"]), write
+                return self._lookup.read(own["message"]), write
             if write is not None:
                 return None, write
         return None, None
@@ -138,42 +138,42 @@ class LogPath:
     def _find_new_entry(self, rows: list[sqlite3.Row]) -> LoggedWrite | None:
         """Return the first of these entries that no earlier message has carried."""
         for row in rows:
-            for write in find_by_index(self._recording.connection, row["log_index"]):
+            for write in find_by_index(self._lookup.connection, row["log_index"]):
                 if write.message == row["message"]:
                     return replace(write, position=row["position"])
         return None
 
     def _add_forwarding(self, trace: OperationTrace, proposal: sqlite3.Row) -> None:
         node = proposal["source"]
-        trace.add_part(WaitStage.REQUEST, self._recording.find_written_ns(proposal), f"{node} forwards the proposal")
-        hop = self._recording.find_hop(proposal, trace.call)
+        trace.add_part(WaitStage.REQUEST, self._lookup.find_written_ns(proposal), f"{node} forwards the proposal")
+        hop = self._lookup.find_hop(proposal, trace.call)
         entry = trace.entry
         if entry is None or entry.write.time_ns > trace.call.end_ns:
             if hop is not None:
                 trace.add_part(WaitStage.FORWARDING, hop.arrived_ns, f"it reaches {proposal['target']}", hop.link_ns)
-            trace.explain_end(f"The proposal of {node} {self._recording.describe_arrival(proposal, trace.call)}.")
+            trace.explain_end(f"The proposal of {node} {self._lookup.describe_arrival(proposal, trace.call)}.")
             return
 
-        append = self._recording.read(entry.write.message)
+        append = self._lookup.read(entry.write.message)
         link_ns, arrived_ns = (0, 0) if hop is None else (hop.link_ns, hop.arrived_ns)
-        written_ns = min(max(self._recording.find_written_ns(append), arrived_ns), append["time_ns"])
+        written_ns = min(max(self._lookup.find_written_ns(append), arrived_ns), append["time_ns"])
         trace.add_part(WaitStage.FORWARDING, written_ns, f"{append['source']} sends entry {entry.write.index}", link_ns)
         self._add_replication(trace, entry, node)
 
     def _add_replication(self, trace: OperationTrace, entry: WriteTrace, node: str) -> None:
         """Add the parts from the entry's first append until ``node`` knows of its commit."""
-        recording = self._recording
+        lookup = self._lookup
         call = trace.call
-        append = recording.read(entry.write.message)
+        append = lookup.read(entry.write.message)
         leader = append["source"]
-        hops = (recording.find_hop(progress.acknowledgement, call) for progress in entry.nodes.values())
-        majority = recording.find_majority(append, (hop for hop in hops if hop and hop.message["target"] == leader))
+        hops = (lookup.find_hop(progress.acknowledgement, call) for progress in entry.nodes.values())
+        majority = lookup.find_majority(append, (hop for hop in hops if hop and hop.message["target"] == leader))
 
         commit = entry.committed_by
         commit_ns = NEVER if commit is None else commit["time_ns"]
         if majority is not None and majority.message["time_ns"] <= commit_ns:
             follower = majority.message["source"]
-            outward = recording.find_hop(entry.nodes[follower].append, call)
+            outward = lookup.find_hop(entry.nodes[follower].append, call)
             link_ns = majority.link_ns + (0 if outward is None else outward.link_ns)
             until = f"{leader} has a majority, with {follower}"
             trace.add_part(WaitStage.REPLICATION, min(majority.arrived_ns, commit_ns), until, link_ns)
@@ -186,7 +186,7 @@ class LogPath:
         announcement = entry.nodes[node].announcement if node in entry.nodes else None
         if commit is not None and commit["source"] == node and commit_ns <= call.end_ns:
             trace.add_part(WaitStage.COMMIT, commit_ns, f"{node} announces the commit")
-        elif hop := recording.find_hop(announcement, call):
+        elif hop := lookup.find_hop(announcement, call):
             trace.add_part(WaitStage.COMMIT, hop.arrived_ns, f"{node} learns of the commit", hop.link_ns)
         else:
             trace.explain_end(f"No message shows that {node} knew of a commit in time.")
@@ -197,7 +197,7 @@ class LogPath:
             return "No leader sent an entry for it."
         for verb, message in (("committed", entry.committed_by), ("replaced", entry.replaced_by)):
             if message is not None:
-                when = self._recording.format_time(message["time_ns"])
+                when = self._lookup.format_time(message["time_ns"])
                 return f"Its entry was {verb} by {message['source']} at {when}."
         return "No recorded message announces its commit."
 

@@ -9,11 +9,10 @@ from raftmon.driver.analysis.faults import read_faults
 from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.operations.calls import ClientCall
 from raftmon.driver.analysis.messages.operations.log_path import LogPath, list_transaction_writes
+from raftmon.driver.analysis.messages.operations.lookup import MessageLookup
 from raftmon.driver.analysis.messages.operations.read_path import ReadPath
 from raftmon.driver.analysis.messages.operations.record import OperationTrace, WaitStage
-from raftmon.driver.analysis.messages.operations.recording import Recording
-from raftmon.driver.analysis.messages.source import MessageSource
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 
 _READS = ("read", "read-at", "list", "get")
 _SILENCE_NS = 300_000_000  # several heartbeats
@@ -26,16 +25,15 @@ _OF_LEADER = """
 class OperationTracer:
     """Traces a run's operations. With ``to_all_nodes``, an entry is followed until every node has committed it."""
 
-    def __init__(self, source: MessageSource, arrivals: Arrivals, *, to_all_nodes: bool = False) -> None:
-        assert source.folder is not None
-        self._recording = Recording(source, arrivals)
-        self._log_path = LogPath(self._recording, to_all_nodes=to_all_nodes)
-        self._log = RunFolder(source.folder).read_log(source.run_offset_ns)
-        self._faults = read_faults(RunFolder(source.folder), source.run_offset_ns)
+    def __init__(self, recording: Recording, arrivals: Arrivals, *, to_all_nodes: bool = False) -> None:
+        self._lookup = MessageLookup(recording, arrivals)
+        self._log_path = LogPath(self._lookup, to_all_nodes=to_all_nodes)
+        self._log = recording.log
+        self._faults = read_faults(recording.folder)
 
     @cached_property
     def _read_path(self) -> ReadPath:
-        return ReadPath(self._recording)
+        return ReadPath(self._lookup)
 
     def trace(self, call: ClientCall) -> OperationTrace:
         """Return the trace of an operation."""
@@ -69,16 +67,16 @@ class OperationTracer:
         if not is_down and (contact := self._find_lost_leader(call)):
             leader, heard_ns = contact
             nodes.add(leader)
-            heard = self._recording.format_time(heard_ns)
+            heard = self._lookup.format_time(heard_ns)
             yield f"Before the call, {call.node} last heard from a leader ({leader}) at {heard}."
 
         for halt in self._log.halts:
             if halt.node in nodes and halt.overlaps(call.call_ns, call.end_ns + _LOGGING_NS):
-                yield f"At {self._recording.format_time(halt.start_ns)}, {halt.node} {halt.predicate}."
+                yield f"At {self._lookup.format_time(halt.start_ns)}, {halt.node} {halt.predicate}."
         if sent := next((step.message for step in trace.steps if step.message["source"] == call.node), None):
             is_late = sent["time_ns"] - call.call_ns > _SILENCE_NS
-            if is_late and (wait_ns := self._recording.find_wait_ns(sent["first_packet"])):
-                since = self._recording.format_time(sent["time_ns"] - wait_ns)
+            if is_late and (wait_ns := self._lookup.find_wait_ns(sent["first_packet"])):
+                since = self._lookup.format_time(sent["time_ns"] - wait_ns)
                 yield f"TCP held back what {call.node} wrote to {sent['target']} after {since}, behind lost packets."
 
     def _describe_faults(self, call: ClientCall) -> Iterator[str]:
@@ -89,10 +87,10 @@ class OperationTracer:
 
     def _find_lost_leader(self, call: ClientCall) -> tuple[str, int] | None:
         """Return the last leader of the call's node and when it was last heard, if that was long before."""
-        for message in self._recording.select(_OF_LEADER, call.call_ns, call.node):
+        for message in self._lookup.select(_OF_LEADER, call.call_ns, call.node):
             if message["source"] == call.node:
                 return None
-            heard_ns = self._recording.arrivals.find_time_ns(message)
+            heard_ns = self._lookup.arrivals.find_time_ns(message)
             if heard_ns is not None and heard_ns <= call.call_ns:
                 return (message["source"], heard_ns) if call.call_ns - heard_ns > _SILENCE_NS else None
         return None

@@ -13,7 +13,7 @@ from raftmon.driver.analysis.account.words import (
     describe_replacement,
 )
 from raftmon.driver.analysis.messages.voters import RecordedVoters
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.setup.util.events import NodeDied, NodeKilled, NodeStarted, RunStarted, SendersCut, SendersJoined, Status
 from raftmon.setup.util.run_log import RunLog
@@ -110,7 +110,7 @@ def test_in_a_run_a_leader_with_new_connections_has_given_up(read):
 
 def test_the_statistics_have_the_silence_before_an_election_and_its_result(read, monkeypatch):
     raft = read(*elect_n2()).raft
-    monkeypatch.setattr(statistics, "read_raft_of_source", lambda _source: raft)
+    monkeypatch.setattr(statistics, "recall_raft", lambda _recording: raft)
     found = {"nodes": {}}
 
     statistics.add_account(found, SimpleNamespace(zero_ns=0))
@@ -200,7 +200,7 @@ def test_a_term_may_have_begun_before_its_request_for_votes_was_seen(read, term,
 
 def test_a_run_without_packets_has_an_account_and_no_capture(read, tmp_path):
     read(*elect_n2())
-    account = reading.read_account(RunFolder(tmp_path), {"began_ns": 0})
+    account = reading.read_account(Recording.open(tmp_path), {"began_ns": 0})
     assert ([each.node for each in account.raft.leaders], account.capture) == (["n1", "n2"], None)
 
 

@@ -10,8 +10,7 @@ from raftmon.driver.analysis.health.explanation.condition import assess, find_co
 from raftmon.driver.analysis.health.explanation.trouble import TroubleCourse
 from raftmon.driver.analysis.health.symptoms.detectors import observe
 from raftmon.driver.analysis.health.visibility.reading import read_clusters
-from raftmon.driver.analysis.messages.source import MessageSource
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.driver.storage.recording import Recording
 from tests.tools.soak_verdicts.recorded import unpack
 
 
@@ -21,8 +20,8 @@ from tests.tools.soak_verdicts.recorded import unpack
 )
 def test_a_recovery_in_the_last_moment_ends_a_trouble(name, cause, tmp_path):
     unpack(name, tmp_path)
-    source = MessageSource(open_store(tmp_path / "messages.sqlite"), tmp_path, tmp_path / "packets.pcapng")
-    (traffic,) = read_clusters(source)
+    recording = Recording.open(tmp_path)
+    (traffic,) = read_clusters(recording)
     trouble = next(each for each in assess(traffic, observe(traffic)).troubles if each.cause is cause)
 
     for after_s, course in ((0.2, TroubleCourse.OVER), (-0.5, TroubleCourse.ONGOING)):

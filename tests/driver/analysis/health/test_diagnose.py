@@ -11,6 +11,7 @@ import pytest
 from raftmon.driver.analysis.health import diagnose
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.cli import main
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.view import RST, SYN
@@ -297,7 +298,7 @@ def test_a_slow_link_without_a_rule_is_given_with_the_monitors_measured_delay(mo
     folder.save("config.json", {"config": {"workload": "register"}})
     folder.save("results.json", {"valid": "yes", "config": {"workload": "register"}, "monitor": monitor})
 
-    reason = diagnose.diagnose_folder(folder.path).findings[0].reason
+    reason = diagnose.diagnose_if_readable(Recording(folder)).findings[0].reason
     assert reason.startswith(f"probably raftmon itself: no rule on this link explains it{clause}")
 
 
@@ -321,7 +322,7 @@ def test_no_link_is_blamed_for_what_the_wait_for_the_monitor_explains(is_attache
     results = {"valid": "yes", "config": {"attached": is_attached}, "monitor": {"load": load}, "disturbed": ["slow"]}
     folder.save("results.json", results)
 
-    (finding,) = diagnose.diagnose_folder(folder.path).findings
+    (finding,) = diagnose.diagnose_if_readable(Recording(folder)).findings
     assert finding.cause == cause
     assert ("rule mine takes 2 ms" in finding.reason) is (cause == "slow-monitor")
 
@@ -352,9 +353,9 @@ def test_a_run_names_the_python_rule_that_acted_meanwhile(explain, paused_run):
 
 
 def test_only_explain_examines_a_large_run(explain, paused_run, monkeypatch):
-    assert diagnose.diagnose_folder(paused_run).findings
+    assert diagnose.diagnose_if_readable(Recording.open(paused_run)).findings
     monkeypatch.setattr(diagnose, "LARGE_CAPTURE_BYTES", 1000)
-    assert diagnose.diagnose_folder(paused_run).is_skipped
+    assert diagnose.diagnose_if_readable(Recording.open(paused_run)).is_skipped
     assert explain(paused_run, ["--findings"])["findings"]
 
 

@@ -39,7 +39,7 @@ def assess_run(path):
     assessments = []
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(diagnose, "assess", lambda *args: assessments.append(assess(*args)) or assessments[-1])
-        diagnose.diagnose_folder(path)
+        diagnose.diagnose_if_readable(Recording.open(path))
     return assessments[0]
 
 
@@ -92,13 +92,13 @@ def test_a_finding_stays_if_no_incident_explains_why_it_outlasts_its_fault(defau
 
 def test_a_black_hole_joins_its_incident_and_stays_without_one(tmp_path):
     unpack("lifted-black-hole", tmp_path)
-    assert [each.cause for each in diagnose.diagnose_folder(tmp_path).select_findings()] == ["mtu"]
+    assert [each.cause for each in diagnose.diagnose_if_readable(Recording.open(tmp_path)).select_findings()] == ["mtu"]
 
     phase = Phase(PhaseKind.FAULT, 0.2, 6.0, "during rule black_hole", ("rule black_hole",))
     results = json.loads((tmp_path / "results.json").read_text())
     results["incidents"] = [Incident("n3", 0.2, 6.0, at_least=True, phases=(phase,)).to_json()]
     (tmp_path / "results.json").write_text(json.dumps(results))
-    diagnosis = diagnose.diagnose_folder(tmp_path)
+    diagnosis = diagnose.diagnose_if_readable(Recording.open(tmp_path))
     assert diagnosis.select_findings() == []
     heading, evidence, lag = str(diagnosis.incidents[0]).splitlines()
     assert heading.endswith("until the clients stopped, due to rule black_hole")

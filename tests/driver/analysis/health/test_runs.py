@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.analysis.health.diagnose import diagnose_folder
+from raftmon.driver.analysis.health.diagnose import diagnose_if_readable
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
+from raftmon.driver.storage.recording import Recording
 from tests.tools.soak_verdicts.recorded import unpack
 
 
@@ -17,7 +18,7 @@ from tests.tools.soak_verdicts.recorded import unpack
 def diagnose_run(tmp_path):
     def run(name):
         shutil.unpack_archive(Path(__file__).with_name("runs") / f"{name}.tar.xz", tmp_path)
-        return diagnose_folder(tmp_path)
+        return diagnose_if_readable(Recording.open(tmp_path))
 
     return run
 
@@ -68,11 +69,13 @@ def test_a_default_run_has_its_two_faults_and_only_a_leader_that_the_protocol_sh
 )
 def test_the_finding_of_a_fault_has_two_lines(name, reason, tmp_path):
     unpack(name, tmp_path)
-    assert diagnose_folder(tmp_path).findings[0].format_lines()[1:] == [f"  cause: raftmon injected {reason}"]
+    assert diagnose_if_readable(Recording.open(tmp_path)).findings[0].format_lines()[1:] == [
+        f"  cause: raftmon injected {reason}"
+    ]
 
 
 @pytest.mark.slow
 def test_posted_appends_are_no_snapshot_in_a_run_that_decodes_all_messages(tmp_path, monkeypatch):
     unpack("logged-cut-follower", tmp_path)
     monkeypatch.setattr(PeerTraffic, "is_sending_bulk", lambda *_: True)
-    assert diagnose_folder(tmp_path).notes == []
+    assert diagnose_if_readable(Recording.open(tmp_path)).notes == []

@@ -14,9 +14,8 @@ from raftmon.driver.analysis.health.visibility.reading import read_clusters
 from raftmon.driver.analysis.health.words.findings import write_finding
 from raftmon.driver.analysis.health.words.wordings import WORDINGS
 from raftmon.driver.analysis.messages.formatting import format_operation
-from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.cli import main
-from raftmon.monitor.raft.database.reading import open_store
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.message import text_of
 from raftmon.monitor.recorder.message_sink import decode_capture
 from tests.driver.analysis.health.look_alikes import INDISTINGUISHABLE
@@ -40,7 +39,7 @@ HOSTILE = "x;id"
 def traffic(tmp_path_factory):
     database = tmp_path_factory.mktemp("words") / "messages.sqlite"
     decode_capture(incident("quorum-lost"), database, {})
-    return read_clusters(MessageSource(open_store(database), capture=incident("quorum-lost")))[0]
+    return read_clusters(Recording(database=database, capture=incident("quorum-lost")))[0]
 
 
 def list_hazards(advice):

@@ -12,7 +12,7 @@ from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage import shared_copy
 from raftmon.driver.storage.incidents import Incident
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.events import ClientsStalled, NodeKilled, NodeStarted, Status
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
@@ -40,7 +40,7 @@ def measure(tmp_path):
                 events.append({**common, **ending, "time_ns": (at_ms + (took_ms if error else 1)) * MS})
         path = tmp_path / "history.jsonl"
         path.write_text("".join(json.dumps(each) + "\n" for each in sorted(events, key=lambda each: each["time_ns"])))
-        return add_outages(Account(members=NODES, **known), RunFolder(tmp_path), read_history(path), FACTS)
+        return add_outages(Account(members=NODES, **known), Recording.open(tmp_path), read_history(path), FACTS)
 
     return measure
 

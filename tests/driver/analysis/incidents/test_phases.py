@@ -13,7 +13,7 @@ from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outage import Outage
 from raftmon.driver.storage.incidents import Incident, PhaseKind, tell_incidents
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.events import MemberChanged, NodeStarted, OperationCalled, RuleSignalled, RunStarted, Status
@@ -171,7 +171,7 @@ def test_many_phases_are_told_as_totals(explain):
 @pytest.mark.parametrize(("others", "idle_ms"), [([], 900), (list(ask("n3", 900, 7000)), 100)])
 def test_the_cluster_s_clients_are_not_idle_while_they_ask_another_node(tmp_path, others, idle_ms):
     rare = list(ask("n1", 900, 1100))[::10]
-    downtime = add_outages(Account(), RunFolder(tmp_path), History([*rare, *others]), FACTS)
+    downtime = add_outages(Account(), Recording.open(tmp_path), History([*rare, *others]), FACTS)
     assert downtime.incidents[0].measure_ms(PhaseKind.CLIENTS_IDLE) == idle_ms
 
 

@@ -7,7 +7,7 @@ import msgpack
 import pytest
 
 from raftmon.driver.analysis.messages.milestones import find_milestones
-from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.recorder.message_sink import decode_capture
@@ -33,8 +33,8 @@ def test_a_transfer_is_shown_even_if_no_election_follows(tmp_path):
 
 def test_the_folder_of_an_attached_monitor_has_the_clock_of_its_report(tmp_path):
     (tmp_path / "monitor-config.json").write_text(json.dumps({"mode": "attach", "hosts": [], "monotonic_ns": 123}))
-    source = MessageSource(record(tmp_path, announce("n1", "n2", 2, 0)), tmp_path)
-    assert (source.zero_ns, source.zero) == (123, "the monitor's start")
+    record(tmp_path, announce("n1", "n2", 2, 0))
+    assert Recording.open(tmp_path).zero == (123, "the monitor's start")
 
 
 def configure(index, *servers):

@@ -7,11 +7,11 @@ import json
 
 import pytest
 
-from raftmon.driver.analysis.messages.operations.recording import Recording
+from raftmon.driver.analysis.messages.operations.lookup import MessageLookup
 from raftmon.driver.analysis.report import operation_traces
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.cli import main
-from raftmon.driver.storage import recording as stored
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.message import LoggedOperation
 from tests.driver.analysis.messages.recordings import MILLISECOND_NS, acknowledge, announce, append, record
 from tests.monitor.raft.wire import message
@@ -76,7 +76,7 @@ def trace(tmp_path, capsys):
         call, end = (step for step in steps if "operation" in step)
         assert all(step.keys() <= call.keys() for step in steps if step is not end)
         assert sum(part["ms"] for part in end["parts"]) == operation[3] - operation[2]
-        assert operation_traces.trace_operations(stored.Recording.open(tmp_path), [0], 0)[0]["parts"] == end["parts"]
+        assert operation_traces.trace_operations(Recording.open(tmp_path), [0], 0)[0]["parts"] == end["parts"]
 
         parts = ", ".join(f"{row['part']} {row['ms']:g}/{row['link_ms']:g}".removesuffix("/0") for row in end["parts"])
         return [step["id"] for step in steps if step["id"]], parts, " ".join(end["remarks"])
@@ -162,7 +162,7 @@ def test_a_slow_read_shows_its_late_request_and_not_a_repetition(trace, monkeypa
     original, *repetitions = map(ask, ids)
     for repetition in repetitions:
         repetition.first_packet = 99
-    monkeypatch.setattr(Recording, "_waits_ns", {99: 1230 * MILLISECOND_NS})
+    monkeypatch.setattr(MessageLookup, "_waits_ns", {99: 1230 * MILLISECOND_NS})
     # One repetition leaves TCP's buffer before the answer, and one after it.
     messages = original, *idle(1200), repetitions[0], answer(ids[0]), repetitions[1], answer(ids[1]), answer(ids[2])
     steps, parts, remarks = trace(("read", "n2", 5, 1275, "ok"), *messages, comments={1: "delay 1200.000 ms"})
@@ -184,7 +184,7 @@ def test_a_read_whose_request_is_lost_waits_for_the_retry(trace):
 
 def test_a_request_that_waited_behind_lost_packets_says_so(trace, monkeypatch):
     request = ask(8)
-    monkeypatch.setattr(Recording, "_waits_ns", {request.first_packet: 405 * MILLISECOND_NS})
+    monkeypatch.setattr(MessageLookup, "_waits_ns", {request.first_packet: 405 * MILLISECOND_NS})
     _, parts, remarks = trace(("read", "n2", 5, 425, "ok"), *idle(400), request, answer(8))
     assert parts.startswith("request 0, forwarding 405/405, ")
     assert remarks == "TCP held back what n2 wrote to n1 after 0.000 s, behind lost packets."
@@ -203,7 +203,7 @@ def test_a_write_and_its_retry_do_not_share_an_entry(tmp_path, proposer, retried
     proposals = [propose(proposer, 9)] if proposer else []
     record(tmp_path, *proposals, carrying(append("n1", "n3", 2, 5), 9), step_ms=10)
     write_history(tmp_path, ("write", "n2", 1, 5, "info"), ("write", retried_through, 8, 40, "info"))
-    traces = operation_traces.trace_operations(stored.Recording.open(tmp_path), [0, 2], 0)
+    traces = operation_traces.trace_operations(Recording.open(tmp_path), [0, 2], 0)
     assert [index for index in traces if traces[index]["steps"]] == [owner]
 
 
@@ -249,7 +249,7 @@ def test_a_page_traces_the_remarkable_operations_and_draws_a_conflict_as_an_answ
     ordinary = [("read", "n1", at_ms, at_ms + 2, "ok") for at_ms in range(200)]
     others = ("cas", "n1", 200, 900, "conflict"), ("cas", "n1", 201, 202, "fail"), ("cas", "n1", 202, 203, "info")
     write_history(tmp_path, *ordinary, *others)
-    operations = build_story(stored.Recording.open(tmp_path))["operations"]
+    operations = build_story(Recording.open(tmp_path))["operations"]
 
     assert len({outcome for _, _, outcome, *_ in operations["rows"]}) == 4
     chosen = operation_traces.choose_operations(operations)

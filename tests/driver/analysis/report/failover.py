@@ -40,7 +40,7 @@ def _list_messages():
 
 def record_failover(folder):
     whole_run(folder)
-    nodes = dict.fromkeys(("n1", "n2", "n3", "n4"), ())
+    nodes = dict.fromkeys(("n1", "n2", "n3", "n4"), ("10.0.0.1", None))
     (folder / "config.json").write_bytes(orjson.dumps({"config": {"system": "etcd"}, "nodes": nodes}))
     kill = {"time_ns": 1000 * MS, "event": "node killed", "node": "n1"}
     (folder / "events.jsonl").write_bytes(orjson.dumps(kill) + b"\n")

@@ -15,6 +15,7 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation, Outcome
 from raftmon.driver.histories.outages import read_requests
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import ClientsStalled, NodeStarted, NodeStopped, RuleSignalled
 from raftmon.setup.util.run_log import RunLog
@@ -61,7 +62,7 @@ def tell(node, start_s, end_s, cause):
 def measure(tmp_path):
     def measure(*clients, facts=FACTS, **known):
         history = History([operation for client in clients for operation in client])
-        return outages.add_outages(Account(**{"raft": elect_n1(0), **known}), RunFolder(tmp_path), history, facts)
+        return outages.add_outages(Account(**{"raft": elect_n1(0), **known}), Recording.open(tmp_path), history, facts)
 
     return measure
 
@@ -160,7 +161,7 @@ def test_an_outage_belongs_to_the_node_that_was_asked(tmp_path):
             print(json.dumps(event | {"type": "invoke", "time_ns": each.call_ns, "node": each.node}), file=file)
             served = {"served_by": "n1"} if each.ok else {}
             print(json.dumps(event | served | {"type": each.outcome.value, "time_ns": each.call_ns + 1}), file=file)
-    (incident,) = outages.read_incidents(RunFolder(tmp_path), {"began_ns": 0})
+    (incident,) = outages.read_incidents(Recording.open(tmp_path), {"began_ns": 0})
     assert (incident.node, incident.start_s, incident.end_s) == ("n2", 1.1, 2.0)
 
 

@@ -9,10 +9,10 @@ import itertools
 from collections.abc import Iterator
 from typing import Any
 
-from raftmon.driver.analysis.account.reading import read_raft_of_run
+from raftmon.driver.analysis.account.reading import recall_raft
 from raftmon.driver.analysis.account.record import RaftAccount, Reason, Role, RoleChange, VoteRefusal
 from raftmon.driver.analysis.account.words import describe_change, describe_refusals, describe_replacement
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from tests.tools.soak_verdicts.checks.base import Mistake
 from tests.tools.soak_verdicts.etcd_log import Ballot, LoggedRole
 from tests.tools.soak_verdicts.evidence import Evidence, Period
@@ -45,7 +45,7 @@ def check_account(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
         yield Mistake("no node logged its roles")
         return
 
-    raft = read_raft_of_run(RunFolder(evidence.folder))
+    raft = recall_raft(Recording.open(evidence.folder))
     timeline = outputs.commands["timeline"].text
     for change in raft.roles:
         words = describe_change(change, evidence.began_ns)

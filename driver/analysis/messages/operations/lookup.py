@@ -10,25 +10,24 @@ from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.backlog import read_all_waits_ns
 from raftmon.driver.analysis.messages.operations.calls import ClientCall
 from raftmon.driver.analysis.messages.operations.record import Hop
-from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.messages.trace import list_members
 from raftmon.driver.analysis.messages.voters import RecordedVoters
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS
 from raftmon.monitor.raft.treatment import Fate
 
 _ACKNOWLEDGEMENT_NS = 40_000_000  # the arrival of a late message is dated by an ACK, which Linux may delay this long
 
 
-class Recording:
+class MessageLookup:
     """A run's messages, with their arrivals and the voters of each group."""
 
-    def __init__(self, source: MessageSource, arrivals: Arrivals) -> None:
-        self.source = source
-        self.connection = source.connection
+    def __init__(self, recording: Recording, arrivals: Arrivals) -> None:
+        self.recording = recording
+        self.connection = recording.messages
         self.arrivals = arrivals
-        self.members = list_members(source.connection)
-        self._zero_ns = source.zero_ns
+        self.members = list_members(recording.messages)
+        self._zero_ns = recording.zero_ns
 
     def select(self, condition: str, *parameters: object) -> sqlite3.Cursor:
         """Return the messages ``m`` that meet a condition in SQL."""
@@ -64,9 +63,7 @@ class Recording:
 
     @cached_property
     def _waits_ns(self) -> dict[int, int]:
-        assert self.source.folder is not None
-        folder = RunFolder(self.source.folder)
-        return read_all_waits_ns(self.connection, folder.packets, folder.read_log(self.source.run_offset_ns))
+        return read_all_waits_ns(self.connection, self.recording.capture, self.recording.log)
 
     def find_majority(self, request: sqlite3.Row, responses: Iterable[Hop]) -> Hop | None:
         """Return the response that gave the sender of ``request`` a majority. There is at most one per follower."""
