@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from raftmon.monitor.stored_counters import Bottleneck, CostlyRule, RuleOwner, RuleWork
 
@@ -33,28 +33,22 @@ class BottleneckWords(NamedTuple):
     advice: str
 
 
-def get_bottleneck(counters: Mapping[str, Any]) -> Bottleneck | None:
-    """Return the record of the time in which the monitor limited the cluster, or None if it never did."""
-    bottleneck: Bottleneck | None = (counters.get("load") or {}).get("bottleneck")
-    return bottleneck
-
-
-def describe_bottleneck(bottleneck: Bottleneck, owners: Mapping[str, str]) -> BottleneckWords:
+def describe_bottleneck(bottleneck: Bottleneck, owners: Mapping[str, RuleOwner]) -> BottleneckWords:
     """Describe a bottleneck. ``owners`` is the counter ``rule_owners``."""
-    limited = f"the monitor limited the cluster for {bottleneck['seconds']:.0f} s"
-    starved = f"it had no CPU for {bottleneck['starved']:.0%} of that time"
-    if bottleneck["starved"] > 2 * bottleneck["busy"]:  # cheaper rules would hardly help
+    limited = f"the monitor limited the cluster for {bottleneck.seconds:.0f} s"
+    starved = f"it had no CPU for {bottleneck.starved:.0%} of that time"
+    if bottleneck.starved > 2 * bottleneck.busy:  # cheaper rules would hardly help
         return BottleneckWords(f"{limited}, because {starved}", _LESS_LOAD)
 
-    wait_ms = bottleneck["wait_ms"]
+    wait_ms = bottleneck.wait_ms
     sentence = (
-        f"{limited}: it was {bottleneck['busy']:.0%} busy, "
-        f"and packets waited {wait_ms['p50']:,.1f} ms for it (p50; at most {wait_ms['max']:,.0f} ms)"
+        f"{limited}: it was {bottleneck.busy:.0%} busy, "
+        f"and packets waited {wait_ms.p50:,.1f} ms for it (p50; at most {wait_ms.max:,.0f} ms)"
     )
-    rules = bottleneck["rules"]
+    rules = bottleneck.rules
     causes = [_describe_cost(rule, owners) for rule in rules]
-    remedies = [_CHEAPER[rule["work"]] for rule in rules if rule["name"] not in owners][:1]
-    if bottleneck["starved"] > bottleneck["busy"]:
+    remedies = [_CHEAPER[rule.work] for rule in rules if rule.name not in owners][:1]
+    if bottleneck.starved > bottleneck.busy:
         causes.insert(0, starved)
         remedies.insert(0, _LESS_LOAD)
 
@@ -64,6 +58,6 @@ def describe_bottleneck(bottleneck: Bottleneck, owners: Mapping[str, str]) -> Bo
     return BottleneckWords(sentence, advice)
 
 
-def _describe_cost(rule: CostlyRule, owners: Mapping[str, str]) -> str:
-    owner = RuleOwner(owners.get(rule["name"], RuleOwner.USER))
-    return f"{_OWNERS[owner]} {rule['name']} {_NEEDS[rule['work']].format_map(rule)}"
+def _describe_cost(rule: CostlyRule, owners: Mapping[str, RuleOwner]) -> str:
+    owner = owners.get(rule.name, RuleOwner.USER)
+    return f"{_OWNERS[owner]} {rule.name} {_NEEDS[rule.work].format(call_ms=rule.call_ms)}"

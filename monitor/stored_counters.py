@@ -1,12 +1,20 @@
-"""The records of ``monitor.json``, which a live monitor's ``stats`` has too (docs/reference/formats.md).
+"""The record of ``monitor.json``. A live monitor's ``stats`` has the same fields (docs/reference/formats.md).
 
-The files of earlier releases lack some fields, and so does the file of a monitor that did not end properly.
+The monitor's parts count in plain integers, because they count on the packets' path. Only a reader pays for a record.
+Every field of ``Counters`` has the value that means "nothing happened" as its default, so that a reader needs no
+special case for a run without a monitor. Such a record is not ``finished``, and so proves nothing about the recording.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from enum import StrEnum
-from typing import Any, NotRequired, TypedDict
+from typing import Any
+
+import msgspec
+from msgspec import UNSET, Struct, UnsetType
+
+from raftmon.setup.util.records import convert_intact_parts
 
 COUNTERS_FILE = "monitor.json"
 
@@ -19,23 +27,31 @@ class RuleOwner(StrEnum):
     SETUP = "setup"
 
 
-class RuleCounts(TypedDict):
+class Percentiles(Struct, frozen=True):
+    """The distribution of a time. The name of the field that holds it has the unit."""
+
+    p50: float = 0.0
+    p99: float = 0.0
+    max: float = 0.0
+
+
+class RuleCounts(Struct, frozen=True, omit_defaults=True):
     """The counts of the rules with one name; see ``Tallies.stats``."""
 
     packets: int
     hits: int
     bytes: int
     errors: int
-    scripted: NotRequired[bool]
-    removed: NotRequired[bool]
-    removed_ns: NotRequired[int]
-    unable: NotRequired[dict[str, int]]
-    changed: NotRequired[int]
-    resized: NotRequired[int]
-    first_error: NotRequired[str]
+    unable: dict[str, int] = {}
+    changed: int = 0
+    resized: int = 0
+    first_error: str = ""
+    scripted: bool = False
+    removed: bool = False
+    removed_ns: int | None = None
 
 
-class RuleWindowRow(TypedDict):
+class RuleWindowRow(Struct, frozen=True, omit_defaults=True):
     """A period in which a rule was active; see ``RuleEngine.windows``."""
 
     name: str
@@ -44,13 +60,13 @@ class RuleWindowRow(TypedDict):
     stop_ns: int | None
     hits: int
     links: list[str]
-    leaky: NotRequired[bool]
-    hit_links: NotRequired[list[str]]
-    hit_kinds: NotRequired[list[str]]
-    mechanisms: NotRequired[list[str]]
+    leaky: bool = False
+    hit_links: list[str] | None = None
+    hit_kinds: list[str] = []
+    mechanisms: list[str] | None = None
 
 
-class RuleHitsRow(TypedDict):
+class RuleHitsRow(Struct, frozen=True, omit_defaults=True):
     """When a rule without a window acted; see ``RuleEngine.list_hit_spans``."""
 
     name: str
@@ -58,15 +74,17 @@ class RuleHitsRow(TypedDict):
     first_ns: int
     last_ns: int
     hits: int
-    start_ns: NotRequired[int]
-    stop_ns: NotRequired[int | None]
-    longest_delay_s: NotRequired[float]
-    hit_links: NotRequired[list[str]]
-    hit_kinds: NotRequired[list[str]]
-    mechanisms: NotRequired[list[str]]
+    start_ns: int
+    stop_ns: int | None
+    ends_with_hit: bool = False
+    """It is not known when the rule was in force, so the two times above are those of its first and last hit."""
+    longest_delay_s: float | None = None
+    hit_links: list[str] | None = None
+    hit_kinds: list[str] = []
+    mechanisms: list[str] | None = None
 
 
-class NodeActRow(TypedDict):
+class NodeActRow(Struct, frozen=True):
     """A signal that a rule sent to a node; see ``NodeAct``."""
 
     node: str
@@ -74,7 +92,7 @@ class NodeActRow(TypedDict):
     rule: str
     packet_ns: int
     done_ns: int
-    peers: NotRequired[str | None]
+    peers: str | None = None
 
 
 class RuleWork(StrEnum):
@@ -87,15 +105,15 @@ class RuleWork(StrEnum):
     PACKETS = "packets"
 
 
-class CostlyRule(TypedDict):
+class CostlyRule(Struct, frozen=True, omit_defaults=True):
     """A rule that kept the monitor busy. ``call_ms`` is the mean time of its code, if that is the cause."""
 
     name: str
     work: RuleWork
-    call_ms: NotRequired[float]
+    call_ms: float | None = None
 
 
-class Bottleneck(TypedDict):
+class Bottleneck(Struct, frozen=True):
     """The longest time in which the monitor limited the cluster, and its shares of work and of waits for a CPU."""
 
     seconds: float
@@ -103,103 +121,175 @@ class Bottleneck(TypedDict):
     last_ns: int
     busy: float
     starved: float
-    wait_ms: dict[str, float]
+    wait_ms: Percentiles
     rules: list[CostlyRule]
 
 
-class LoadCounts(TypedDict):
+class LoadCounts(Struct, frozen=True, omit_defaults=True):
     """The wait in the queue, and the share of the last and of the busiest second in which the loop worked."""
 
-    wait_ms: dict[str, float]
+    wait_ms: Percentiles
     busy: float
     busy_most: float
-    bottleneck: NotRequired[Bottleneck]
-    starved_ns: NotRequired[list[tuple[int, int]]]
+    starved_ns: list[tuple[int, int]] = []
+    bottleneck: Bottleneck | None = None
 
 
-class StoredCounters(TypedDict, total=False):
-    """All counters of a monitor. The last four exist only after its end."""
+class MessageCounts(Struct, frozen=True):
+    """What the rules on messages could read and deliver; see ``MessageRules.stats`` and its overrides."""
+
+    undeliverable: int = 0
+    edits_refused: int = 0
+    held: int = 0
+    gathered: int = 0
+    gathered_in_vain: int = 0
+    links: dict[str, dict[str, int]] = {}
+    """The fields of each link's ``Reach``."""
+    lateness_ms: Percentiles = Percentiles()
+    observer_overruns: int = 0
+    one_way: bool = True
+    sent: int = 0
+    failed: int = 0
+    overrun: int = 0
+    errors: list[str] = []
+    codec_failures: int = 0
+    codec_failure: str = ""
+
+
+class RecorderCounts(Struct, frozen=True):
+    """The recorder's last report; see ``Recorder.report``. Its counts are final only if it has ``finished``."""
+
+    packets: int = 0
+    bytes: int = 0
+    lag_ms: Percentiles = Percentiles()
+    heads_lag_ms: Percentiles = Percentiles()
+    waiting_bytes: int = 0
+    most_waiting_bytes: int = 0
+    incomplete_bytes: int = 0
+    errors: list[str] = []
+    sinks: dict[str, dict[str, Any]] = {}
+    finished: bool = False
+
+
+class Counters(Struct, frozen=True):
+    """All counters of a monitor. The record is false if it is empty, as for a run without a monitor."""
 
     # The queue loop (``MonitorCounters``).
-    packets: int
-    bytes: int
-    judged: int
-    dropped: int
-    absorbed: int
-    delayed: int
-    copied: int
-    modified: int
-    injected: int
-    inject_failed: int
-    unknown_link: int
-    malformed: int
-    truncated: int
-    queue_id_gaps: int
-    passed: int
-    clock_sets: int
-    copies_lost: int
-    copies_cut: int
-    hold_overflow: int
-    comments_cut: int
-    connections_reset: int
-    own_errors: int
-    task_refused: int
-    own_time_us: dict[str, float]
-    hold_lateness_ms: dict[str, float]
+    packets: int = 0
+    bytes: int = 0
+    judged: int = 0
+    dropped: int = 0
+    absorbed: int = 0
+    delayed: int = 0
+    copied: int = 0
+    modified: int = 0
+    injected: int = 0
+    inject_failed: int = 0
+    unknown_link: int = 0
+    malformed: int = 0
+    truncated: int = 0
+    queue_id_gaps: int = 0
+    passed: int = 0
+    clock_sets: int = 0
+    copies_lost: int = 0
+    copies_cut: int = 0
+    hold_overflow: int = 0
+    comments_cut: int = 0
+    connections_reset: int = 0
+    own_errors: int = 0
+    task_refused: int = 0
+    own_time_us: Percentiles = Percentiles()
+    hold_lateness_ms: Percentiles = Percentiles()
 
-    # The kernel's queue (``QueueCounters``).
-    drop_source: str
-    queue_length: int | None
-    queue_length_most: int | None
-    queue_kernel_dropped: int | None
-    queue_user_dropped: int | None
-    queue_dropped_ns: int | None
-    load: LoadCounts
-    whole_segments: bool
-    socket_limit_bytes: int | None
+    # The kernel's queue (``QueueCounters``). None stands for a count that is not known.
+    drop_source: str = ""
+    queue_length: int | None = None
+    queue_length_most: int | None = None
+    queue_kernel_dropped: int | None = None
+    queue_user_dropped: int | None = None
+    queue_dropped_ns: int | None = None
+    load: LoadCounts | None = None
 
     # The processes and the traffic.
-    stalls_ms: dict[str, float]
-    stalls_began_ns: dict[str, float]
-    record: bool
-    compiled: bool
-    links: dict[str, int]
-    library: str
-    tls: bool
-    tcp_congestion_control: str | None
-    held: int
-    held_most: int
-    gap_waited: int
-    gap_dropped: int
-    recorder_lost_packets: int
-    recorder_lost_bytes: int
-    recorder_backlog_most_bytes: int
-    recorder: dict[str, Any] | None
+    stalls_ms: dict[str, float] = {}
+    stalls_began_ns: dict[str, int] = {}
+    whole_segments: bool = False
+    socket_limit_bytes: int | None = None
+    record: bool = False
+    compiled: bool = False
+    links: dict[str, int] = {}
+    library: str = ""
+    tls: bool = False
+    tcp_congestion_control: str | None = None
+    held: int = 0
+    held_most: int = 0
+    gap_waited: int = 0
+    gap_dropped: int = 0
+    recorder_lost_packets: int = 0
+    recorder_lost_bytes: int = 0
+    recorder_backlog_most_bytes: int = 0
+    recorder: RecorderCounts | None = None
 
-    # Rules, by name. ``rule_owners`` lists those that are not the user's.
-    rules: dict[str, RuleCounts]
-    rule_owners: dict[str, str]
-    fault_links: dict[str, list[str]]
-    message_rules: list[str]
-    messages: dict[str, Any]
-    node_acts: list[NodeActRow]
-    rules_waiting: dict[str, str]
-    rules_refused: dict[str, str]
-    rules_given: dict[str, str]
-    rules_optional: list[str]
-    rules_unmet: dict[str, str]
-    hooks_failed: dict[str, str]
-    reloads_failed: list[str]
-    rules_forgotten: int
-    rules_spent: list[str]
-    rules_hung: list[str]
-    rule_warnings: list[str]
-    paused: bool
-    tasks_finished: int
-    tasks_failed: int
-    tasks_timed_out: int
+    # Rules, by name.
+    rules: dict[str, RuleCounts] = {}
+    rule_owners: dict[str, RuleOwner] = {}
+    """The rules that are not the user's."""
+    fault_links: dict[str, list[str]] = {}
+    message_rules: list[str] | None = None
+    """The rules that count messages instead of packets. None if that is not known."""
+    messages: MessageCounts = msgspec.field(default_factory=MessageCounts)
+    node_acts: list[NodeActRow] = []
+    rules_waiting: dict[str, str] = {}
+    rules_refused: dict[str, str] = {}
+    rules_given: dict[str, str] = {}
+    rules_optional: list[str] = []
+    rules_unmet: dict[str, str] = {}
+    hooks_failed: dict[str, str] = {}
+    reloads_failed: list[str] = []
+    rules_forgotten: int = 0
+    rules_spent: list[str] = []
+    rules_hung: list[str] = []
+    rules_overtaken: list[str] = []
+    """Those of ``rules_hung`` that packets could overtake meanwhile."""
+    rule_warnings: list[str] = []
+    paused: bool = False
+    tasks_finished: int = 0
+    tasks_failed: int = 0
+    tasks_timed_out: int = 0
 
-    rule_windows: list[RuleWindowRow]
-    rule_hits: list[RuleHitsRow]
-    finished: bool
-    disturbed: list[str]
+    # The answer to ``windows``, and what is known only at the end.
+    rule_windows: list[RuleWindowRow] = []
+    rule_hits: list[RuleHitsRow] = []
+    finished: bool = False
+    disturbed: list[str] = []
+
+    damage: str | UnsetType = UNSET
+    """Why the file, or a part of it, could not be read. A count of 0 then proves nothing."""
+
+    def __bool__(self) -> bool:
+        return self != _EMPTY
+
+    @property
+    def decoded(self) -> dict[str, Any]:
+        """The decoder's final counters, which ``messages.sqlite`` has too. Empty until the recorder has finished."""
+        return self.recorder.sinks.get("messages", {}) if self.recorder else {}
+
+    @property
+    def bottleneck(self) -> Bottleneck | None:
+        """The time in which the monitor limited the cluster, or None if it never did."""
+        return self.load.bottleneck if self.load else None
+
+    def is_message_rule(self, name: str) -> bool:
+        """Whether the rule with this name is known to count messages."""
+        return name in (self.message_rules or ())
+
+
+_EMPTY = Counters()
+
+
+def parse_counters(content: Mapping[str, Any]) -> Counters:
+    """Return the record for a monitor's ``stats``, or for the content of today's ``monitor.json``."""
+    try:
+        return msgspec.convert(content, Counters)
+    except msgspec.ValidationError as error:
+        return msgspec.structs.replace(convert_intact_parts(content, Counters, COUNTERS_FILE), damage=str(error))

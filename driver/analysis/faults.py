@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar
 
+from msgspec import to_builtins
+
 from raftmon.adapters.hooks import CRASH, POWER_CUT
 from raftmon.driver.checkers.availability.rule_windows import describe_rules, describe_window, in_force_ns
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.storage.damage import DamageGuard
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.rule_owners import is_fault_rule, is_user_rule
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import StoredResults
-from raftmon.monitor.stored_counters import StoredCounters
+from raftmon.monitor.stored_counters import Counters, RuleHitsRow
 from raftmon.setup.errors import InputError
 from raftmon.setup.util import events
 from raftmon.setup.util.durations import parse_duration
@@ -119,14 +122,16 @@ def read_faults(folder: RunFolder, offset_ns: int = 0) -> list[ActedFault]:
         stop_ns = period.stop_ns and period.stop_ns + offset_ns
         return period._replace(start_ns=period.start_ns + offset_ns, stop_ns=stop_ns)
 
-    faults = (each for each in list_faults(folder.results(), folder.read_log(), folder.counters()) if each.has_acted)
+    faults = (
+        each for each in list_faults(folder.results(), folder.read_log(), Recording(folder).counters) if each.has_acted
+    )
     return [
         shift(each)._replace(cuts=tuple(map(shift, each.cuts)), in_force=tuple(map(shift, each.periods)))
         for each in faults
     ]
 
 
-def list_faults(results: StoredResults, log: RunLog, counters: StoredCounters) -> list[ActedFault]:
+def list_faults(results: StoredResults, log: RunLog, counters: Counters) -> list[ActedFault]:
     """Return all that acted, each from its first act on, in the order of time. A live run may lack ``results``."""
     rows: list[Mapping[str, Any]] = [row for row in results.get("faults") or () if in_force_ns(row) is not None]
     known = {row["name"] for row in rows}
@@ -139,9 +144,9 @@ def list_faults(results: StoredResults, log: RunLog, counters: StoredCounters) -
     with DamageGuard("the rules"):
         rules = list(_list_rules(counters, log))
         steps += [
-            _read_window({**row, "name": "cut" if row["links"] else row["name"], "did": row["rule"]}, log)
-            for row in counters.get("rule_windows") or ()
-            if is_fault_rule(counters, row["name"]) and not row["name"].startswith(_OF_A_DEAD_NODE)
+            _read_window({**to_builtins(row), "name": "cut" if row.links else row.name, "did": row.rule}, log)
+            for row in counters.rule_windows
+            if is_fault_rule(counters, row.name) and not row.name.startswith(_OF_A_DEAD_NODE)
         ]
 
     faults = []
@@ -229,16 +234,17 @@ def _read_window(window: Mapping[str, Any], log: RunLog) -> ActedFault:
     return rule._replace(cuts=_list_cuts(rule.periods, window["links"]))
 
 
-def _read_hits(span: Mapping[str, Any], log: RunLog) -> ActedFault:
+def _read_hits(span: RuleHitsRow, log: RunLog) -> ActedFault:
     """Return a row of ``rule_hits``. If the rule began before the clients, or outlasted them, its hits date it."""
-    in_force = InForce(span.get("start_ns", span["first_ns"]), span.get("stop_ns", span["last_ns"]))
+    in_force = InForce(span.start_ns, span.stop_ns)
     was_early = any(in_force.start_ns <= each.begin_ns for each in log.select(events.WorkloadBegan))
-    has_stayed = "stop_ns" not in span or (in_force.stop_ns or NEVER) >= (log.workload_end_ns or NEVER)
+    has_stayed = span.ends_with_hit or (in_force.stop_ns or NEVER) >= (log.workload_end_ns or NEVER)
     period = {
-        "start_ns": span["first_ns"] if was_early else in_force.start_ns,
-        "stop_ns": span["last_ns"] if has_stayed else in_force.stop_ns,
+        "start_ns": span.first_ns if was_early else in_force.start_ns,
+        "stop_ns": span.last_ns if has_stayed else in_force.stop_ns,
     }
-    rule = _read_row({**span, **period, "name": f"rule {span['name']}", "did": describe_rules([span])})
+    row = to_builtins(span)
+    rule = _read_row({**row, **period, "name": f"rule {span.name}", "did": describe_rules([row])})
     return rule._replace(ends_with_hit=has_stayed, is_in_monitor=True, in_force=(in_force,))
 
 
@@ -259,22 +265,24 @@ def _read_delay_s(rule: str) -> float | None:
     return (action.ms + action.jitter_ms) / 1000 if isinstance(action, Delay) else None
 
 
-def _list_rules(counters: StoredCounters, log: RunLog) -> Iterator[ActedFault]:
+def _list_rules(counters: Counters, log: RunLog) -> Iterator[ActedFault]:
     has_topology = any(start.config.get("topology", "simple") != "simple" for start in log.select(events.RunStarted))
-    for row in counters.get("rule_windows") or ():
-        if not is_fault_rule(counters, row["name"]):
-            rule = _read_window({**row, "name": f"rule {row['name']}", "did": describe_window(counters, row)}, log)
-            rule = rule._replace(has_acted=bool(row["hits"]), is_setup=not is_user_rule(counters, row["name"]))
-            if rule.is_setup and (option := _TOPOLOGY_OPTIONS.get(row["name"].partition("-")[0])):
+    for row in counters.rule_windows:
+        if not is_fault_rule(counters, row.name):
+            rule = _read_window(
+                {**to_builtins(row), "name": f"rule {row.name}", "did": describe_window(counters, row)}, log
+            )
+            rule = rule._replace(has_acted=bool(row.hits), is_setup=not is_user_rule(counters, row.name))
+            if rule.is_setup and (option := _TOPOLOGY_OPTIONS.get(row.name.partition("-")[0])):
                 option = "--topology" if has_topology else option
-                rule = rule._replace(option=option, did=f"{option}: {row['rule']}")
+                rule = rule._replace(option=option, did=f"{option}: {row.rule}")
             yield rule
-    for span in counters.get("rule_hits") or ():
-        if is_user_rule(counters, span["name"]):
+    for span in counters.rule_hits:
+        if is_user_rule(counters, span.name):
             yield _read_hits(span, log)
 
 
-def _list_logged_steps(log: RunLog, counters: StoredCounters) -> Iterator[ActedFault]:
+def _list_logged_steps(log: RunLog, counters: Counters) -> Iterator[ActedFault]:
     """Yield each signal that halted a node, and each cut that the monitor did not make."""
     for halts, mechanism in ((log.downtimes, Mechanism.KILL), (log.pauses, Mechanism.PAUSE)):
         for halt in (each for each in halts if not isinstance(each.cause, events.NodeDied)):
@@ -291,15 +299,12 @@ def _list_logged_steps(log: RunLog, counters: StoredCounters) -> Iterator[ActedF
         yield fault._replace(cuts=_list_cuts(fault.periods, each.links))
 
 
-def _find_silenced_ns(halt: Halt, counters: StoredCounters) -> int:
+def _find_silenced_ns(halt: Halt, counters: Counters) -> int:
     """Return since when a halted node was out of reach. A kill first cuts its links, and that may take a while."""
     with DamageGuard("the cut before a kill"):
-        for row in counters.get("rule_windows") or ():
-            if (
-                row["name"] == _OF_A_DEAD_NODE + halt.node
-                and 0 < halt.signalled_ns - row["start_ns"] < 2 * _LONGEST_START_NS
-            ):
-                return row["start_ns"]
+        for row in counters.rule_windows:
+            if row.name == _OF_A_DEAD_NODE + halt.node and 0 < halt.signalled_ns - row.start_ns < 2 * _LONGEST_START_NS:
+                return row.start_ns
     return halt.signalled_ns
 
 

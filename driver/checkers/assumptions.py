@@ -30,7 +30,7 @@ from raftmon.driver.histories.history import (
     is_pair,
 )
 from raftmon.driver.histories.operation import LAST_READS, NEVER
-from raftmon.driver.storage.run_folder import DamagedCounters, RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.fidelity import Disturbance, Spoils, count_unrecorded, find_disturbances
 
 EMPTY = "the store is empty at the start"
@@ -208,16 +208,14 @@ def _check_one_cluster(folder: Path, config: dict[str, Any]) -> Iterator[BrokenA
     if not isinstance(nodes, dict) or len(nodes) < 2 or config.get("peers_talk") is False:
         return
 
-    counters = RunFolder(folder).counters()
-    try:
-        packets = {str(link): int(count) for link, count in counters["links"].items()}
-    except (ValueError, TypeError, KeyError, AttributeError):
-        return  # there was no monitor between the nodes, or its counters do not include links
+    counters = Recording.open(folder).counters
+    if not counters.links:
+        return  # there was no monitor between the nodes
 
     if count_unrecorded(counters):
         return  # their data may be among the missing packets, which are reported
 
-    groups = apart(list(nodes), packets, folder / "packets.pcapng")
+    groups = apart(list(nodes), counters.links, folder / "packets.pcapng")
     if len(groups) > 1:
         yield BrokenAssumption(ONE_CLUSTER, apart_sentence(groups), APART_ADVICE)
 
@@ -236,11 +234,8 @@ def _check_fidelity(history: History, folder: Path) -> Iterator[BrokenAssumption
 
 def disturbances_of(history: History, folder: Path) -> list[Disturbance] | None:
     """Return what disturbed the run, from its monitor.json, or None without one."""
-    try:
-        counters = RunFolder(folder).load_counters()
-    except DamagedCounters as error:
-        return [Disturbance(Spoils.RECORD, str(error), _RUN_AGAIN)]
-    if counters is None:
+    counters = Recording.open(folder).counters
+    if not counters:
         return None
 
     calls_ns = history.columns.call_ns

@@ -383,7 +383,7 @@ def _print_history_summary(name: str, history: History) -> None:
     if history.meta.folder is not None:
         if system := read_system(history.meta.folder):
             print(f"system: {system}")
-        for sentence in describe_interventions(RunFolder(history.meta.folder).counters()):
+        for sentence in describe_interventions(Recording.open(history.meta.folder).counters):
             print(sentence)
     if history.meta.read_as:
         print(f"read as: {history.meta.read_as}")

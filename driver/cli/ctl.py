@@ -18,7 +18,6 @@ import getpass
 import os
 import sys
 import time
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -30,10 +29,11 @@ from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.list_entries import print_entries
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.run_folder import find_run, live_socket
-from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.message_rules.triggers import split_waiting, triggers_help
 from raftmon.monitor.rules.language import vocabulary_help
 from raftmon.monitor.rules.language.doubts import describe_doubts
+from raftmon.monitor.stored_counters import Counters, RuleCounts, parse_counters
 from raftmon.setup.errors import InputError
 
 _WITH_ARGUMENT = {
@@ -100,7 +100,7 @@ def main(arguments: argparse.Namespace) -> int:
         if operation == "watch":
             return _watch(client, arguments.json)
         if operation == "rules" and not arguments.json:
-            print("\n".join(_describe_rules(client.rules(), client.stats())))
+            print("\n".join(_describe_rules(client.rules(), read_counters(client))))
             return 0
 
         method = getattr(client, operation)  # each other operation is a method of the same name
@@ -124,14 +124,14 @@ def _parse_number(text: str, what: str) -> int:
     return int(text)
 
 
-def _describe_rules(rules: list[dict[str, Any]], counters: Mapping[str, Any]) -> list[str]:
+def _describe_rules(rules: list[dict[str, Any]], counters: Counters) -> list[str]:
     """Return a line for each rule with its counts, and a warning for everything that a rule could not do."""
     lines = []
     for rule in rules:
         more = "".join(f", {key} {value}" for key, value in rule.items() if key not in ("name", "match", "action"))
-        counts = counters["rules"].get(rule["name"], {})
-        matches = format_rule_count(counters, rule["name"], counts.get("packets", 0))
-        hits = f"matched {matches}, acted on {counts.get('hits', 0):,} of them"
+        counts = counters.rules.get(rule["name"], RuleCounts(packets=0, hits=0, bytes=0, errors=0))
+        matches = format_rule_count(counters, rule["name"], counts.packets)
+        hits = f"matched {matches}, acted on {counts.hits:,} of them"
         lines.append(f"{rule['name']}: {rule.get('match', '')} {rule.get('action', '')}{more}  ({hits})")
 
     warnings = [f"warning: {shortfall.sentence}" for shortfall in find_rule_shortfalls(counters)]
@@ -151,7 +151,7 @@ def _format_result(operation: str, argument: str | None, result: Any) -> list[st
             lines.append(f"{trigger['name']}: {trigger['trigger']} ({trigger['state']}{times})")
         return lines or ["no trigger is waiting"]
     if operation == "stats":
-        return _format_stats(result)
+        return _format_stats(parse_counters(result))
     if operation == "deliver":
         return [f"delivered again to {result['to']}: {result['text']}"]
     if operation == "heal":
@@ -167,43 +167,44 @@ def _format_result(operation: str, argument: str | None, result: Any) -> list[st
     }[operation]
 
 
-def _format_stats(stats: Mapping[str, Any]) -> list[str]:
+def _format_stats(stats: Counters) -> list[str]:
     """Return the monitor's counters as lines: the totals, its timing, each used link, and each rule."""
-    own_time = stats["own_time_us"]
-    lateness = stats["hold_lateness_ms"]
+    own_time = stats.own_time_us
+    lateness = stats.hold_lateness_ms
     lines = [
-        f"packets {stats['packets']} ({stats['bytes']} bytes), judged {stats['judged']}, dropped {stats['dropped']}, "
-        f"delayed {stats['delayed']}, modified {stats['modified']}, held now {stats['held']}",
-        f"own time p50 {own_time['p50']} us, p99 {own_time['p99']} us, max {own_time['max']} us; "
-        f"hold lateness p99 {lateness['p99']} ms; record lost {stats['recorder_lost_packets']} packets"
-        + ("; PAUSED" if stats["paused"] else ""),
+        f"packets {stats.packets} ({stats.bytes} bytes), judged {stats.judged}, dropped {stats.dropped}, "
+        f"delayed {stats.delayed}, modified {stats.modified}, held now {stats.held}",
+        f"own time p50 {own_time.p50} us, p99 {own_time.p99} us, max {own_time.max} us; "
+        f"hold lateness p99 {lateness.p99} ms; record lost {stats.recorder_lost_packets} packets"
+        + ("; PAUSED" if stats.paused else ""),
     ]
-    if load := stats.get("load"):
-        wait_ms = load["wait_ms"]
-        lines.append(f"{load['busy']:.0%} busy; wait in the queue p50 {wait_ms['p50']} ms, p99 {wait_ms['p99']} ms")
-    lines += [f"  {link}: {count}" for link, count in stats["links"].items() if count]
+    if load := stats.load:
+        wait_ms = load.wait_ms
+        lines.append(f"{load.busy:.0%} busy; wait in the queue p50 {wait_ms.p50} ms, p99 {wait_ms.p99} ms")
+    lines += [f"  {link}: {count}" for link, count in stats.links.items() if count]
     lines += [
-        f"  rule {name}: {rule['hits']} of {rule['packets']}" + (", removed" if rule.get("removed") else "")
-        for name, rule in stats["rules"].items()
+        f"  rule {name}: {rule.hits} of {rule.packets}" + (", removed" if rule.removed else "")
+        for name, rule in stats.rules.items()
     ]
     return lines
 
 
 def _watch(client: MonitorClient, as_json: bool) -> int:
     """Print a line for each update of the monitor's counters, with their increase since the previous one."""
-    previous: Mapping[str, Any] | None = None
-    for stats in client.watch():
+    previous = Counters()
+    for answer in client.watch():
         if as_json:
-            print(orjson.dumps(stats).decode(), flush=True)
-        else:
-            counters = ("packets", "bytes", "dropped", "delayed")
-            increase = {key: stats[key] - (previous[key] if previous else 0) for key in counters}
-            in_force = sum(not rule.get("removed") for rule in stats["rules"].values())
-            print(
-                f"{time.strftime('%H:%M:%S')}  {increase['packets']} packets, {increase['bytes'] / 1e6:.1f} MB, "
-                f"dropped {increase['dropped']}, delayed {increase['delayed']}, held {stats['held']}, "
-                f"rules {in_force}, own time p99 {stats['own_time_us']['p99']} us",
-                flush=True,
-            )
+            print(orjson.dumps(answer).decode(), flush=True)
+            continue
+
+        stats = parse_counters(answer)
+        in_force = sum(not counts.removed for counts in stats.rules.values())
+        print(
+            f"{time.strftime('%H:%M:%S')}  {stats.packets - previous.packets} packets, "
+            f"{(stats.bytes - previous.bytes) / 1e6:.1f} MB, dropped {stats.dropped - previous.dropped}, "
+            f"delayed {stats.delayed - previous.delayed}, held {stats.held}, "
+            f"rules {in_force}, own time p99 {stats.own_time_us.p99} us",
+            flush=True,
+        )
         previous = stats
     return 0

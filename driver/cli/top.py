@@ -12,8 +12,7 @@ import contextlib
 import sqlite3
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from rich.console import Group, RenderableType
 from rich.live import Live
@@ -28,9 +27,10 @@ from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.escaping import neutral
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, find_run, live_socket
-from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.message import STEADY_KINDS
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError, RaftmonError
 
 _MOST_LINKS = 12
@@ -43,8 +43,8 @@ _SILENT_S = 1.0
 
 def screen(
     title: str,
-    stats: Mapping[str, Any],
-    before: Mapping[str, Any] | None = None,
+    stats: Counters,
+    before: Counters | None = None,
     interval_s: float = 0.0,
     record: sqlite3.Connection | None = None,
     now_ns: int = 0,
@@ -59,15 +59,15 @@ def screen(
     shows fewer links and messages.
     """
     previous = before or stats
-    links = stats.get("links") or {}
+    links = stats.links
 
     def per_s(count: int, earlier: int) -> float:
         return max(0.0, (count - earlier) / interval_s) if interval_s > 0 else 0.0
 
-    previous_links = previous.get("links") or {}
+    previous_links = previous.links
     rates = {name: per_s(count, previous_links.get(name, count)) for name, count in links.items() if count}
     busiest = sorted(rates, key=lambda name: rates[name], reverse=True)
-    rules = {name: rule for name, rule in (stats.get("rules") or {}).items() if not rule.get("removed")}
+    rules = {name: rule for name, rule in stats.rules.items() if not rule.removed}
 
     nodes = _render_nodes(present, now_ns)
     parts: list[RenderableType] = [*_render_violations(record), nodes]
@@ -85,14 +85,14 @@ def screen(
     traffic = ((name, f"{links[name]:,}", f"{rates[name]:,.0f}") for name in busiest)
     parts.append(_make_table(("link", "packets", "a second"), traffic))
     if rules:
-        counts = ((name, f"{rule.get('packets', 0):,}", f"{rule.get('hits', 0):,}") for name, rule in rules.items())
+        counts = ((name, f"{rule.packets:,}", f"{rule.hits:,}") for name, rule in rules.items())
         parts.append(_make_table(("rule", "matched", "acted"), counts))
     if messages:
         parts.append(_make_table(("kind", "link", "term", "ago"), messages))
 
-    packets = int(stats.get("packets", 0))
-    rate = per_s(packets, int(previous.get("packets", packets)))
-    waiting = f", {stats['queue_length']:,} waiting in the queue" if stats.get("queue_length") else ""
+    packets = stats.packets
+    rate = per_s(packets, previous.packets)
+    waiting = f", {stats.queue_length:,} waiting in the queue" if stats.queue_length else ""
     # As Text, because rich would interpret brackets in a plain title as markup.
     return Panel(Group(*parts), title=Text(f"{title}: {packets:,} packets, {rate:,.0f} a second{waiting}"))
 
@@ -190,13 +190,13 @@ def _render_frames(
     client: MonitorClient, folder: RunFolder, interval_s: float, get_height: Callable[[], int | None]
 ) -> Iterator[RenderableType]:
     """Yield the screen every ``interval_s`` seconds until the run ends."""
-    before: dict[str, Any] | None = None
+    before: Counters | None = None
     record: sqlite3.Connection | None = None
     last_s = time.monotonic()
     try:
         while True:
             try:
-                stats = client.stats()
+                stats = read_counters(client)
             except RaftmonError:
                 return  # the run is over
 

@@ -17,6 +17,7 @@ from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, Play
 from raftmon.driver.scenarios.scenario import CouldNotSetUp
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.storage.node_data import tidy
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.storage.stored_results import ExplanationRow
 from raftmon.monitor.raft.database.reading import open_if_readable
@@ -47,7 +48,7 @@ def call_play(play: Play, stage: Stage) -> PlayResult:
 
 def _describe_untested(stage: Stage) -> str:
     """Return the faults and rules that failed, never began or met nothing on a cluster that has stopped."""
-    counters = stage.inner.folder.counters()
+    counters = Recording(stage.inner.folder).counters
     warnings = stage.cluster.activity.warnings
     warnings.check_rules(counters, stage.inner.topology, is_final=True)
     failures = [shortfall.sentence for shortfall in find_rule_shortfalls(counters)]

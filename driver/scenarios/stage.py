@@ -41,6 +41,7 @@ from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.recorded_client import RecordedClient
 from raftmon.driver.testing.run_warnings import Notice
 from raftmon.driver.workloads.registry import workload as make_workload
+from raftmon.monitor.control.client import read_counters
 from raftmon.monitor.raft.database.query import find_highest_term
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -140,7 +141,7 @@ class Stage:
         Only etcd, and other systems that accept a message on a separate connection, are counted
         (docs/reference/raft.md).
         """
-        return int(self.monitor.stats()["messages"]["sent"])
+        return read_counters(self.monitor).messages.sent
 
     def term(self) -> int:
         """Return the newest term of the recorded messages, or 0."""

@@ -15,7 +15,7 @@ from raftmon.driver.serve.live_rules import LiveRule, list_links, read_rules
 from raftmon.driver.serve.live_state import RunStage, connect, find_stage, read_clock_s
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import FINISH, RunFolder
-from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.rules.actions.kinds import Action, Delay, Drop
 from raftmon.monitor.rules.conditions import Links, Match, both, either, leaves, negate
 from raftmon.monitor.rules.language import rule_to_item
@@ -133,7 +133,7 @@ class _Clicks:
         return f"healed {in_words(healed)}"
 
     def _parse_links(self, argument: dict[str, Any]) -> frozenset[Link]:
-        known = {str(link): link for link in list_links(self._client.stats())}
+        known = {str(link): link for link in list_links(read_counters(self._client))}
         names = argument.get("links")
         if not isinstance(names, list) or not names or any(str(name) not in known for name in names):
             raise InputError(f'"links" is {names!r}: give a list of links of this run, such as ["n1->n2"]')
@@ -141,7 +141,7 @@ class _Clicks:
 
     def _find_healable(self, links: frozenset[Link]) -> list[LiveRule]:
         """Return the rules that end when links are healed. A rule whose time is still to come stays."""
-        rules = read_rules(self._client.rules(), self._client.stats(), self._at_s)
+        rules = read_rules(self._client.rules(), read_counters(self._client), self._at_s)
         return [rule for rule in rules if rule.can_heal and rule.links & links and rule.is_active]
 
     def _add_rule(self, verb: str, links: frozenset[Link], action: Action) -> None:
@@ -176,7 +176,7 @@ class _Clicks:
 
     def _choose_name(self, stem: str) -> str:
         """Return a name that no rule of this run has had. The acts of one name would count as one long fault."""
-        taken = {*self._client.stats()["rules"], *(act["rule"] for act in self._client.acts())}
+        taken = {*read_counters(self._client).rules, *(act["rule"] for act in self._client.acts())}
         stem = stem.partition(".")[0][:_LONGEST_STEM]
         names = itertools.chain([stem], (f"{stem}.{number}" for number in itertools.count(2)))
         return next(name for name in names if name not in taken)

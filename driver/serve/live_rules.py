@@ -19,7 +19,7 @@ from raftmon.monitor.rules.language import (
     write_rule,
 )
 from raftmon.monitor.rules.rule import Rule
-from raftmon.monitor.stored_counters import RuleOwner
+from raftmon.monitor.stored_counters import Counters, RuleOwner
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 
@@ -70,12 +70,12 @@ class LiveRule:
         return self.rule.action.ms if isinstance(self.rule.match.specialise(link), Always) else 0
 
 
-def list_links(stats: Mapping[str, Any]) -> list[Link]:
+def list_links(stats: Counters) -> list[Link]:
     """Return all links that a monitor knows, also those of clients and spare nodes."""
-    return [Link(*name.split("->", 1)) for name in stats.get("links", ())]
+    return [Link(*name.split("->", 1)) for name in stats.links]
 
 
-def read_rules(items: Iterable[dict[str, Any]], stats: Mapping[str, Any], at_s: float) -> list[LiveRule]:
+def read_rules(items: Iterable[dict[str, Any]], stats: Counters, at_s: float) -> list[LiveRule]:
     """Return a monitor's ``rules`` at a second of the run, except those that silence a dead host or only queue."""
     links = list_links(stats)
     hosts = sorted({link.source for link in links})
@@ -92,8 +92,8 @@ def read_rules(items: Iterable[dict[str, Any]], stats: Mapping[str, Any], at_s: 
             continue
 
         matched = frozenset(link for link in links if not isinstance(match.specialise(link), Never))
-        hits = stats["rules"].get(name, {}).get("hits", 0)
-        is_active = _has_begun(item, hits, at_s) and name not in stats.get("rules_spent", ())
+        hits = stats.rules[name].hits if name in stats.rules else 0
+        is_active = _has_begun(item, hits, at_s) and name not in stats.rules_spent
         rules.append(LiveRule(name, owner, rule, matched, hits, is_active))
     return rules
 

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, cast
+from typing import Any
 
 import orjson
 
@@ -25,8 +25,8 @@ from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.serve.live_rules import LiveRule, read_rules
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
-from raftmon.monitor.control.client import MonitorClient
-from raftmon.monitor.stored_counters import RuleOwner, StoredCounters
+from raftmon.monitor.control.client import MonitorClient, read_counters
+from raftmon.monitor.stored_counters import Counters, RuleOwner, parse_counters
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Link
 from raftmon.setup.util.events import NodeStarted, RuleSignalled, RunEnded, Status, WorkloadBegan
@@ -111,7 +111,7 @@ def read_story(recording: Recording) -> bytes:
     if live:
         with contextlib.suppress(RaftmonError, OSError), connect(folder) as client:
             state |= {"rules": client.rules(), "stats": client.stats(), "held": client.held()}
-            counters = cast(StoredCounters, state["stats"] | client.windows())
+            counters = parse_counters(state["stats"] | client.windows())
     state["story"] = build_story(recording, counters, live=live)
     return orjson.dumps(state, default=str, option=orjson.OPT_NON_STR_KEYS)
 
@@ -123,32 +123,32 @@ def read_cluster(recording: Recording) -> bytes:
     plan = folder.read(CONFIG)
     log = recording.log
     stage = find_stage(recording)
-    stats: dict[str, Any] = {}
+    stats = Counters()
     rules: list[LiveRule] = []
     held: Counter[str] = Counter()
     if folder.is_live:
         with contextlib.suppress(RaftmonError, OSError), connect(folder) as client:
             items = client.rules()  # first, so that the counters know the owner of each
             held.update(message["rule"] for message in client.held())
-            stats = client.stats() | client.windows()
+            stats = read_counters(client, with_windows=True)
             rules = read_rules(items, stats, read_clock_s(recording))
 
     at_s = read_clock_s(recording)
-    active = [rule for rule in rules if rule.is_active and not stats["paused"]]
+    active = [rule for rule in rules if rule.is_active and not stats.paused]
     group = max(present, key=lambda node: (node.is_in_busiest_group, node.commit)).group if present else ""
     decoded = {node.name: node for node in present if node.group == group}
     names = list(dict.fromkeys([*(plan.get("nodes") or ()), *(each.node for each in log.select(NodeStarted))]))
     names = [name for name in names if name not in plan.get("client_hosts", ())] or list(decoded)
     nodes = [_view_node(name, decoded.get(name), log) for name in names]
     with contextlib.suppress(RaftmonError, sqlite3.Error):
-        _add_absences(nodes, recording, list_faults({}, log, cast(StoredCounters, stats)), is_decoded=bool(decoded))
+        _add_absences(nodes, recording, list_faults({}, log, stats), is_decoded=bool(decoded))
     cluster = {
         "stage": stage,
         "at_s": at_s,
         "duration_s": folder.config.get("duration_s"),
         "can_finish": stage is RunStage.WORKING and not folder.config.get("programs"),
         "has_monitor": bool(stats),
-        "are_rules_paused": bool(stats.get("paused")),
+        "are_rules_paused": bool(stats.paused),
         "note": _describe_sight(present, group, stats) if stage is RunStage.WORKING else "",
         "nodes": nodes,
         "links": [_view_link(Link(*ends), active, stats, log) for ends in itertools.permutations(names, 2)],
@@ -165,7 +165,7 @@ def _read_present(recording: Recording) -> list[PresentNode]:
         return []
 
 
-def _describe_sight(present: Sequence[PresentNode], group: str, stats: Mapping[str, Any]) -> str:
+def _describe_sight(present: Sequence[PresentNode], group: str, stats: Counters) -> str:
     """Return what the picture cannot show, and why."""
     if len(groups := {node.group for node in present}) > 1:
         return f"The roles are those in group {group}, the busiest of {len(groups)} Raft groups."
@@ -213,7 +213,7 @@ def _add_absences(
             node.absence = "has not reconnected yet"
 
 
-def _view_link(link: Link, active: Sequence[LiveRule], stats: Mapping[str, Any], log: RunLog) -> LinkView:
+def _view_link(link: Link, active: Sequence[LiveRule], stats: Counters, log: RunLog) -> LinkView:
     rules = [rule for rule in active if link in rule.links]
     is_cut_at_sender = any(cut.stop_ns is None and str(link) in cut.links for cut in log.sender_cuts)
     descriptions = [_describe_rule(rule, link) for rule in rules]
@@ -222,7 +222,7 @@ def _view_link(link: Link, active: Sequence[LiveRule], stats: Mapping[str, Any],
     return LinkView(
         link.source,
         link.target,
-        packets=stats.get("links", {}).get(str(link), 0),
+        packets=stats.links.get(str(link), 0),
         is_cut=is_cut_at_sender or any(rule.cuts(link) for rule in rules),
         delay_ms=sum(rule.find_delay_ms(link) for rule in rules),
         effects=[rule.describe_effect(link) for rule in rules if not rule.cuts(link) and not rule.find_delay_ms(link)],
@@ -239,13 +239,13 @@ def _describe_rule(rule: LiveRule, link: Link) -> str:
 
 
 def _list_user_rules(
-    rules: Sequence[LiveRule], active: Sequence[LiveRule], held: Counter[str], stats: Mapping[str, Any]
+    rules: Sequence[LiveRule], active: Sequence[LiveRule], held: Counter[str], stats: Counters
 ) -> Iterator[dict[str, Any]]:
     for rule in rules:
         if rule.owner is RuleOwner.USER:
             counts = {"hits": rule.hits, "held": held[rule.name]}
             yield {"name": rule.name, "text": rule.text, "is_active": rule in active, **counts}
-    for name, event in stats.get("rules_waiting", {}).items():
+    for name, event in stats.rules_waiting.items():
         yield {"name": name, "text": f"waits for {event}", "is_active": False, "hits": 0, "held": 0}
 
 

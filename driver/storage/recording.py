@@ -27,10 +27,12 @@ from raftmon.driver.storage.clock import Zero, find_began_ns, find_wall_offset_n
 from raftmon.driver.storage.config import Config, StoredSettings
 from raftmon.driver.storage.monitor_config import read_monitor_config
 from raftmon.driver.storage.older_runs.config import upgrade_config
+from raftmon.driver.storage.older_runs.counters import upgrade_counters
 from raftmon.driver.storage.older_runs.results import upgrade_content
 from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.config import MonitorConfig, names_by_address
+from raftmon.monitor.stored_counters import COUNTERS_FILE, Counters, parse_counters
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.format_versions import RUN_FORMAT
 from raftmon.setup.util.records import convert_intact_parts
@@ -110,6 +112,17 @@ class Recording:
     @cached_property
     def _results_content(self) -> dict[str, Any]:
         return self.folder.read(RESULTS)
+
+    @cached_property
+    def counters(self) -> Counters:
+        """What the monitor counted until its end. Empty, and so false, without a monitor or while it runs."""
+        try:
+            content = msgspec.json.decode((self.folder.path / COUNTERS_FILE).read_bytes(), type=dict[str, Any])
+        except FileNotFoundError:
+            return Counters()
+        except (OSError, ValueError, msgspec.DecodeError) as error:
+            return Counters(damage=str(error))
+        return parse_counters(upgrade_counters(content))
 
     @cached_property
     def log(self) -> RunLog:

@@ -20,6 +20,7 @@ from msgspec import Struct, field
 from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.valid import Valid
+from raftmon.monitor.stored_counters import Counters
 
 
 class LeaderAt(Struct, frozen=True, omit_defaults=True):
@@ -261,7 +262,7 @@ class Results(RunFacts, kw_only=True):
     longest_failover_ms: float | None = None
     leaders_at_once: list[OverlapRow] = []
     rule_windows: list[dict[str, Any]] = []  # rules that were active for a part of the run, as rows like ``faults``
-    monitor: dict[str, Any] | None = None
+    monitor: Counters | None = None
 
     # What made the run.
     config: dict[str, Any] = {}

@@ -19,7 +19,7 @@ import shutil
 import weakref
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import orjson
 import psutil
@@ -28,7 +28,6 @@ from raftmon.driver.storage.older_runs.events import upgrade_event
 from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.storage.stored_results import StoredResults, TestRow
 from raftmon.monitor.raft.database.location import locate_messages
-from raftmon.monitor.stored_counters import COUNTERS_FILE, StoredCounters
 from raftmon.setup.errors import NO_ROOM, InputError, is_full
 from raftmon.setup.process.sandbox import enter, inside, is_private, own_to_caller
 from raftmon.setup.util.events import WorkloadBegan
@@ -96,10 +95,6 @@ def enter_sandbox() -> None:
 def _ignore_missing(_function: Any, _path: str, error: Any) -> None:
     if not isinstance(error[1], FileNotFoundError):
         raise error[1]
-
-
-class DamagedCounters(ValueError):
-    """A run's ``monitor.json`` exists, and cannot be read."""
 
 
 class RunFolder:
@@ -324,26 +319,6 @@ class RunFolder:
     def results(self) -> StoredResults:
         """Return the content of ``results.json`` as today's records. Empty if the file is missing or incomplete."""
         return upgrade_results(self.read(RESULTS))
-
-    def load_counters(self) -> StoredCounters | None:
-        """Return the content of ``monitor.json``, or None if there is none. Raises DamagedCounters."""
-        path = self.path / COUNTERS_FILE
-        try:
-            counters = orjson.loads(path.read_bytes())
-        except FileNotFoundError:
-            return None
-        except (OSError, orjson.JSONDecodeError) as error:
-            raise DamagedCounters(f"its counters in {path} cannot be read: {error}") from error
-        if not isinstance(counters, dict):
-            raise DamagedCounters(f"{COUNTERS_FILE} is not a JSON object")
-        return cast(StoredCounters, counters)
-
-    def counters(self) -> StoredCounters:
-        """Return the content of ``monitor.json``. Empty if the file is missing or damaged."""
-        try:
-            return self.load_counters() or {}
-        except DamagedCounters:
-            return {}
 
     @property
     def config(self) -> dict[str, Any]:

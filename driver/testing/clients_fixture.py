@@ -36,6 +36,7 @@ from raftmon.driver.testing.judging import complete_facts
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.unrecorded import account_for_unrecorded
 from raftmon.driver.workloads.registry import omit_missing_cas, workload
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.waiting import eventually, until
 
@@ -184,7 +185,9 @@ class TestHistory:
 
         unrecorded = account_for_unrecorded(folder, activity, live=True)
         facts = RunFacts(final_reads=self._cluster.final_reads)
-        results = check_history(folder, workload_name) + last_reads_result(read_history(folder.path), facts, ())
+        results = check_history(folder, workload_name) + last_reads_result(
+            read_history(folder.path), facts, (), Counters()
+        )
         if unrecorded.doubtful:
             results.append(Result(Valid.UNKNOWN, TEST_NAME, f"unknown: {unrecorded.describe_doubtful()}"))
         return results

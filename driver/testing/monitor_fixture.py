@@ -9,7 +9,7 @@ from typing import Any
 from raftmon.driver.testing.blocks import block
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.hosts import resolve_host
-from raftmon.monitor.control.client import MonitorClient, Rule
+from raftmon.monitor.control.client import MonitorClient, Rule, read_counters
 from raftmon.monitor.rules.sources import PythonRule, Subject, is_python
 from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError, RaftmonError
@@ -62,8 +62,8 @@ class TestMonitor(MonitorClient):
 
     def _allow_observing(self, name: str) -> None:
         """Give no warning if a rule never acts, because the test has read what it saw. It must have been called."""
-        for other, counts in self.stats()["rules"].items():
-            if other in (name, f"{name}.message") and counts["packets"]:
+        for other, counts in read_counters(self).rules.items():
+            if other in (name, f"{name}.message") and counts.packets:
                 self._cluster.activity.warnings.observing_rules.add(other)
 
     def add_all(self, rules: Iterable[Rule], owner: RuleOwner = RuleOwner.USER) -> list[str]:

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from raftmon.driver.analysis.results.rule_outcomes import Counters, describe_idle_rules, select_user_rules
+from raftmon.driver.analysis.results.rule_outcomes import describe_idle_rules, select_user_rules
 from raftmon.driver.run.faults.base import Effect, Receipt
 from raftmon.driver.testing.callers import Place, find_caller, is_own_file
 from raftmon.driver.testing.outcomes import RaftmonWarning
@@ -22,6 +22,7 @@ from raftmon.monitor.rules.conditions import Links, leaves
 from raftmon.monitor.rules.engine import RESIZED_ADVICE
 from raftmon.monitor.rules.language import rule_from_item, write_rule
 from raftmon.monitor.rules.sources import is_python
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology
 
@@ -90,16 +91,16 @@ class RunWarnings:
 
         Unless ``is_final``, a rule that is in force may still act.
         """
-        link_packets = Counter[str](counters.get("links"))
+        link_packets = Counter[str](counters.links)
         active_links = +link_packets if is_final else link_packets - self._earlier_packets
         active_hosts = {host for link in active_links for host in link.split("->")}
         self._earlier_packets = link_packets
 
-        unmet = counters.get("rules_unmet", {})
+        unmet = counters.rules_unmet
         of_session = self._report_session_rules(counters)
         for name, sentence in describe_idle_rules(counters).items():
-            is_waiting = name in counters.get("rules_waiting", ())
-            is_over = is_final or (not is_waiting and counters["rules"].get(name, {"removed": True}).get("removed"))
+            is_waiting = name in counters.rules_waiting
+            is_over = is_final or (not is_waiting and (name not in counters.rules or counters.rules[name].removed))
             if name in self.observing_rules or name in self._reported_rules or name in of_session:
                 self._known_sentences.add(sentence)  # its words change with the monitor's load
             elif is_over:
@@ -109,17 +110,17 @@ class RunWarnings:
 
         for name, counts in select_user_rules(counters).items():
             sentence = f"rule {name} {RESIZED_ADVICE}"
-            if counts.get("resized") and sentence not in self._known_sentences:
+            if counts.resized and sentence not in self._known_sentences:
                 _, place = self._rules.get(name, (None, None))
                 self.add(Notice(sentence, place))
 
     def _report_session_rules(self, counters: Counters) -> set[str]:
         """Tell the session whether the rules of its command line have met anything here, and return their names."""
-        given = {name: text for name, text in counters.get("rules_given", {}).items() if text in self.session_rules}
+        given = {name: text for name, text in counters.rules_given.items() if text in self.session_rules}
         outcomes: dict[str, str] = {}
         for name, text in given.items():
             label = name if is_python(text) else text  # a file may have several rules, and a line two names
-            outcomes[label] = outcomes.get(label) or counters["rules_unmet"].get(name, "")
+            outcomes[label] = outcomes.get(label) or counters.rules_unmet.get(name, "")
         record_rule_outcomes(outcomes)
         return set(given)
 

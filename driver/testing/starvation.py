@@ -6,17 +6,17 @@ import contextlib
 import os
 import re
 import time
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.outcomes import BadVerdict, NotSetUp
-from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.fidelity import describe_starvation
 from raftmon.monitor.rules.node_signals import start_ticks
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import NotFormed, RaftmonError
 from raftmon.setup.process.node import NodeStartError, of_threads
 from raftmon.setup.util.waiting import TIMEOUT_MARK, find_mark
@@ -29,7 +29,7 @@ _IO_PRESSURE = Path("/proc/pressure/io")
 def was_starved(cluster: Cluster) -> bool:
     """Whether raftmon's own processes stood still, or the nodes spent much of their time waiting for CPU or disk."""
     if cluster.monitor is not None:
-        stalls_ms = cluster.monitor.stats()["stalls_ms"]
+        stalls_ms = read_counters(cluster.monitor).stalls_ms
         election_ms = 1000 * traits_of(cluster.adapter).election_timeout_s[0]
         if max(stalls_ms["monitor"], stalls_ms["driver"]) > _LONGEST_STALL_TIMEOUTS * election_ms:
             return True
@@ -49,10 +49,10 @@ def excuse_timeout(error: BaseException, run: Path) -> BaseException:
     return NotSetUp("\n".join([f"{first_line}; {starvation}", *evidence]))
 
 
-def _read_counters(folder: RunFolder) -> Mapping[str, Any]:
+def _read_counters(folder: RunFolder) -> Counters:
     with contextlib.suppress(RaftmonError, OSError), MonitorClient(folder.control_socket, "test") as monitor:
-        return monitor.stats()
-    return folder.counters()  # the cluster has stopped
+        return read_counters(monitor)
+    return Recording(folder).counters  # the cluster has stopped
 
 
 def _read_cpu_wait_share(pid: int) -> float:

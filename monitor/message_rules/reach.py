@@ -6,10 +6,10 @@ pass, whatever the rules say. So what could be read and what could not are count
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from dataclasses import dataclass, fields
-from typing import Any
 
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.topology import Link
 
 _MAX_UNREAD_SHARE = 0.05
@@ -58,12 +58,11 @@ class Reach:
         return self.blind or self.unread > _MAX_UNREAD_SHARE * (self.read + self.unread)
 
 
-def reach_of(counters: Mapping[str, Any], links: Collection[Link] | None = None) -> Reach:
-    """Return the sum over ``links`` (None: all) of the monitor's counters, as in ``monitor.json``."""
-    by_link = (counters.get("messages") or {}).get("links") or {}
+def reach_of(counters: Counters, links: Collection[Link] | None = None) -> Reach:
+    """Return the sum over ``links`` (None: all) of the monitor's counters."""
     wanted = None if links is None else set(map(str, links))
-    rows = [row for link, row in by_link.items() if wanted is None or link in wanted]
-    return Reach(*(sum(int(row.get(counter.name, 0)) for row in rows) for counter in fields(Reach)))
+    rows = [row for link, row in counters.messages.links.items() if wanted is None or link in wanted]
+    return Reach(*(sum(row.get(counter.name, 0) for row in rows) for counter in fields(Reach)))
 
 
 def describe_unread_packets(reach: Reach) -> str:
@@ -78,18 +77,16 @@ def describe_unread_packets(reach: Reach) -> str:
     )
 
 
-def what_rules_missed(counters: Mapping[str, Any]) -> list[str]:
-    """Return messages for a run's summary about what rules on messages could not do, from ``monitor.json``."""
+def what_rules_missed(counters: Counters) -> list[str]:
+    """Return messages for a run's summary about what rules on messages could not do."""
     warnings = []
     reach = reach_of(counters)
     if reach.short:
         warnings.append(f"message rules missed some traffic: {describe_unread_packets(reach)}")
 
-    messages = counters.get("messages") or {}
-    undelivered = int(messages.get("undeliverable") or 0) + int(messages.get("failed") or 0)
-    if undelivered:
-        errors = messages.get("errors") or []
-        reason = f" ({errors[-1]})" if errors else ""
+    messages = counters.messages
+    if undelivered := messages.undeliverable + messages.failed:
+        reason = f" ({messages.errors[-1]})" if messages.errors else ""
         subject = "one message" if undelivered == 1 else f"{undelivered:,} messages"
         warnings.append(f"{subject} that rules delayed, held, repeated or forged did not arrive{reason}")
     return warnings

@@ -21,7 +21,7 @@ from raftmon.monitor.rules.conditions import PayloadMatches, leaves
 from raftmon.monitor.rules.conditions.messages import fields_read
 from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.rule import Rule
-from raftmon.monitor.stored_counters import Bottleneck, CostlyRule, LoadCounts, RuleWork
+from raftmon.monitor.stored_counters import Bottleneck, CostlyRule, LoadCounts, Percentiles, RuleWork
 from raftmon.setup.topology import Link
 
 MARKER_START = b"\0raftmon"  # no IP packet begins like this
@@ -95,7 +95,7 @@ class _Overload:
             last_ns=self.last_ns,
             busy=round(self.busy_ns / self.limited_ns, 3),
             starved=round(self.starved_ns / self.limited_ns, 3),
-            wait_ms=self.waits_ns.summary(1e6),
+            wait_ms=Percentiles(**self.waits_ns.summary(1e6)),
             rules=[self.blamed[name] for name in _select_largest(self.blamed_periods)],
         )
 
@@ -187,8 +187,8 @@ class LoadMeter:
 
         costly = self._find_costly_code(end.code_ns - start.code_ns, handling_ns)
         for rule in costly or self._estimate_costly_rules(end.link_packets - start.link_packets):
-            overload.blamed_periods[rule["name"]] += 1
-            overload.blamed[rule["name"]] = rule
+            overload.blamed_periods[rule.name] += 1
+            overload.blamed[rule.name] = rule
 
     def _find_costly_code(self, code_ns: Counter[str], handling_ns: int) -> list[CostlyRule]:
         """Return the slowest rules in Python, if users' code took much of a period's work."""
@@ -211,16 +211,16 @@ class LoadMeter:
                 costs[rule.name] += packets * _WEIGHTS[work[rule.name]]
         return [CostlyRule(name=name, work=work[name]) for name in _select_largest(costs)]
 
-    def as_dict(self) -> LoadCounts:
+    def summarize(self) -> LoadCounts:
         """Return the field ``load`` of ``monitor.json``."""
-        counts = LoadCounts(
-            wait_ms=self._waits_ns.summary(1e6), busy=round(self._busy, 3), busy_most=round(self._busy_most, 3)
+        was_bottleneck = self._longest_overload.periods >= _LEAST_PERIODS
+        return LoadCounts(
+            wait_ms=Percentiles(**self._waits_ns.summary(1e6)),
+            busy=round(self._busy, 3),
+            busy_most=round(self._busy_most, 3),
+            starved_ns=list(self._starved.periods),
+            bottleneck=self._longest_overload.summarize() if was_bottleneck else None,
         )
-        if self._starved.periods:
-            counts["starved_ns"] = list(self._starved.periods)
-        if self._longest_overload.periods >= _LEAST_PERIODS:
-            counts["bottleneck"] = self._longest_overload.summarize()
-        return counts
 
 
 def _select_largest(costs: Counter[str]) -> list[str]:

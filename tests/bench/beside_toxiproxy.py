@@ -28,7 +28,7 @@ import orjson
 
 from raftmon.adapters.registry import with_server
 from raftmon.driver.cli.console import machine
-from raftmon.monitor.bottleneck import get_bottleneck
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.binaries.toolchains import Go
 from raftmon.setup.util.cache import cache_home, ensure_entry
 from raftmon.setup.util.temporary_folder import temporary_folder
@@ -161,7 +161,7 @@ def measure_in_raftmon(options: argparse.Namespace, load: Load, column: str, acc
     with tempfile.TemporaryDirectory(prefix="raftmon-bench-") as folder:
         run, facts = run_as(account, options.raftmon, arguments, folder)
         rate = _read_rate((run.path / "clients/c1/stdout.log").read_bytes(), f"{load}, {column}", facts)
-        return Outcome(rate, is_limited=get_bottleneck(run.counters()) is not None)
+        return Outcome(rate, is_limited=Recording(run).counters.bottleneck is not None)
 
 
 def main() -> None:

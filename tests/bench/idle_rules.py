@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 from raftmon.adapters.registry import with_server
 from raftmon.driver.cli.console import machine
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import json_lines
-from raftmon.monitor.bottleneck import get_bottleneck
 from tests.bench.runs import Account, Outcome, format_share, run_as
 
 _LOSS = ("--link-loss", "0.001%")
@@ -56,10 +56,10 @@ def measure(options: argparse.Namespace, column: Column, rule: str, seed: int) -
             Path(folder, f"{function}.py").write_text(f"def {function}(view):\n    return None\n")
         run, facts = run_as(Account(column.user), options.raftmon, arguments, folder)
         operations = sum(event.get("type") == "ok" for event in json_lines(run.path / "history.jsonl"))
-        counters = run.counters()
+        counters = Recording(run).counters
 
     print(f"{column}, {rule}: {operations:,} ok, {facts}", flush=True)
-    return Outcome(operations, is_limited=get_bottleneck(counters) is not None)
+    return Outcome(operations, is_limited=counters.bottleneck is not None)
 
 
 def main() -> None:

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.fidelity import count_queue_drops
 from raftmon.setup.errors import EXIT_UNKNOWN
@@ -54,13 +55,13 @@ def run_as(account: Account, raftmon: Path, options: Sequence[object], folder: s
         raise SystemExit(f"{' '.join(command)} ended with {ended.returncode}:\n{ended.stdout[-2000:]}{ended.stderr}")
 
     run = RunFolder(Path(folder, "store", "latest"))
-    counters = run.counters()
-    facts = [f"{counters['packets'] - counters['passed']:,} of {counters['packets']:,} queued"]
-    if "load" in counters:
-        facts.append(f"up to {counters['load']['busy_most']:.0%} busy")
+    counters = Recording(run).counters
+    facts = [f"{counters.packets - counters.passed:,} of {counters.packets:,} queued"]
+    if counters.load:
+        facts.append(f"up to {counters.load.busy_most:.0%} busy")
     if dropped := count_queue_drops(counters):
         facts.append(f"{dropped:,} dropped by the queue")
-    if not counters["compiled"]:
+    if not counters.compiled:
         facts.append("not compiled")
     if ended.returncode:
         facts.append("verdict unknown")

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftmon.driver.cli.console import machine
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
 from raftmon.monitor.packets.capture_reader import read_capture
 from tests.monitor.raft import wire
@@ -133,7 +134,7 @@ class Benchmark:
             details = f"{min(times_s):.2f} s and {tiny_s:.2f} s; the first time {times_s[0]:.2f} s"
             print(f"  {question[0]}, by that of a tiny run: {min(times_s) / tiny_s:.2f} ({details})")
 
-        count = run.counters()["recorder"]["sinks"]["messages"]["messages"]
+        count = Recording(run).counters.decoded["messages"]
         print(f"  listing all {count:,} messages: {self._call('messages', run.path)}")
 
     def _call(self, *arguments: object, interpreted: bool = False) -> Cost:

@@ -101,10 +101,10 @@ def test_only_the_run_folder_reads_results():
 
 
 @pytest.mark.slow
-def test_only_the_run_folder_reads_the_monitors_counters():
+def test_only_the_recording_reads_the_monitors_counters():
     places = scan(find_readers_of_counters, "COUNTERS_FILE", "monitor.json")
     writers = ["driver/search/debugger/faults.py", "monitor/process.py"]
-    assert sorted(place.partition(":")[0] for place in places) == sorted(["driver/storage/run_folder.py", *writers])
+    assert sorted(place.partition(":")[0] for place in places) == sorted(["driver/storage/recording.py", *writers])
 
 
 @pytest.mark.slow
@@ -129,7 +129,7 @@ def test_only_older_runs_are_understood_by_their_sentences():
         (find_readers_of_results, "(folder.path / RESULTS).exists()", False),
         (find_readers_of_results, "folder.save(RESULTS, content)", False),
         (find_readers_of_counters, "folder.load('monitor.json')", True),
-        (find_readers_of_counters, "folder.counters()", False),
+        (find_readers_of_counters, "recording.counters", False),
         (find_event_names, 'if (event === "node paused") {', True),
         (find_event_names, 'name.startswith("node ")', True),
         (find_event_names, "isinstance(event, NodePaused)", False),

@@ -5,8 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftmon.monitor.fidelity import Histogram, MonitorCounters, Spoils, disturbances, find_disturbances
+from tests.support.counters import make_counters
 
-GOOD = {"finished": True, "record": True, "recorder": {"finished": True, "errors": []}}
+GOOD = {"finished": True, "record": True, "recorder": {"finished": True, "errors": [], "packets": 19_287}}
 
 
 @given(st.lists(st.integers(0, 10**12), min_size=1), st.floats(0.01, 1))
@@ -27,7 +28,7 @@ def test_the_largest_is_exact_and_nothing_is_zero():
 
 
 def test_an_undisturbed_run_has_no_reasons():
-    assert disturbances({**GOOD, **MonitorCounters().as_dict()}) == []
+    assert disturbances(make_counters({**GOOD, **MonitorCounters().as_dict()})) == []
 
 
 @pytest.mark.parametrize(
@@ -52,7 +53,7 @@ def test_an_undisturbed_run_has_no_reasons():
         ({"stalls_ms": {"monitor": 1001.0}}, "the monitor stood still for 1.0 s, and no packet was judged"),
         ({"stalls_ms": {"recorder": 10_500.0}}, "the recorder stood still for 10.5 s"),
         ({"stalls_ms": {"driver": 5001.0, "monitor": 999.0}}, "the driver stood still for 5.0 s, and faults came"),
-        ({"longest_stall_ms": 2000.0}, "the monitor stood still for 2.0 s"),
+        ({"stalls_ms": {"monitor": 2000.0}}, "the monitor stood still for 2.0 s"),
         ({"hold_lateness_ms": {"p99": 21.0}}, "21.0 ms late"),
         ({"recorder": {"finished": True, "lag_ms": {"max": 31_000}}}, "31.0 s behind"),
         ({"recorder": {}}, "did not finish its files"),
@@ -73,28 +74,28 @@ def test_an_undisturbed_run_has_no_reasons():
     ],
 )
 def test_each_disturbance_is_a_reason_in_words(counters, words):
-    reasons = disturbances({**GOOD, **counters})
+    reasons = disturbances(make_counters({**GOOD, **counters}))
     assert len(reasons) == 1
     assert words in reasons[0]
 
 
 def test_counts_the_machine_does_not_give_are_no_reason():
-    assert disturbances({**GOOD, "queue_kernel_dropped": None, "queue_user_dropped": None}) == []
+    assert disturbances(make_counters({**GOOD, "queue_kernel_dropped": None, "queue_user_dropped": None})) == []
 
 
 @pytest.mark.parametrize("loss", ["queue_user_dropped", "copies_lost"])
 def test_a_full_socket_names_the_hosts_limit_only_if_that_applied(loss):
-    (limited,) = find_disturbances({**GOOD, loss: 3, "socket_limit_bytes": 212_992})
-    (unlimited,) = find_disturbances({**GOOD, loss: 3, "socket_limit_bytes": None})
+    (limited,) = find_disturbances(make_counters({**GOOD, loss: 3, "socket_limit_bytes": 212_992}))
+    (unlimited,) = find_disturbances(make_counters({**GOOD, loss: 3, "socket_limit_bytes": None}))
     assert "raise net.core.rmem_max, which limits its sockets to 208 KiB" in limited.advice
     assert "rmem_max" not in unlimited.sentence + unlimited.advice
 
 
 def test_of_few_queued_packets_the_slowest_hundredth_is_no_reason():
     slow = {"own_time_us": {"p99": 39_241.0, "max": 60_000.0}, "packets": 19_287}
-    assert disturbances({**GOOD, **slow, "passed": 19_218}) == []
-    assert len(disturbances({**GOOD, **slow, "passed": 9_000})) == 1
-    assert len(disturbances({**GOOD, **slow})) == 1
+    assert disturbances(make_counters({**GOOD, **slow, "passed": 19_218})) == []
+    assert len(disturbances(make_counters({**GOOD, **slow, "passed": 9_000}))) == 1
+    assert len(disturbances(make_counters({**GOOD, **slow}))) == 1
 
 
 @pytest.mark.parametrize(
@@ -114,6 +115,6 @@ def test_of_few_queued_packets_the_slowest_hundredth_is_no_reason():
     ],
 )
 def test_slowness_spoils_times_and_losses_spoil_the_record(counters, spoils):
-    (found,) = find_disturbances({**GOOD, **counters}, run_ms=20_000.0)
+    (found,) = find_disturbances(make_counters({**GOOD, **counters}), run_ms=20_000.0)
     assert found.spoils is spoils
     assert found.advice

@@ -226,6 +226,21 @@ def test_several_users_change_rules_while_traffic_flows(live):
     assert sum(event["event"] == "rule-added" and event["author"].startswith("u") for event in events) == 45
 
 
+def list_keys(value, place=""):
+    """Return the place of each key in a JSON value."""
+    if isinstance(value, list):
+        return {key for row in value for key in list_keys(row, place)}
+    if isinstance(value, dict):
+        return {f"{place}.{key}" for key in value}.union(*(list_keys(value[key], f"{place}.{key}") for key in value))
+    return set()
+
+
+def test_the_record_of_the_counters_has_each_field_that_the_monitor_reports(live):
+    live.client.add("n1->n2 drop")
+    reported = live.client.stats() | live.client.windows()
+    assert list_keys(reported) - list_keys(live.finish()) == set()
+
+
 def test_sigterm_ends_it_cleanly(live):
     live.process.terminate()
     assert live.process.wait(30) == 0

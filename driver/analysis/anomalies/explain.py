@@ -36,10 +36,12 @@ from raftmon.driver.checkers.wire.checker import Wire, written_value
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.driver.quantities import enumerate_nodes
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.rule_owners import is_fault_rule
 from raftmon.driver.storage.run_folder import RunFolder, json_object
 from raftmon.driver.storage.stored_results import ExplanationRow, KnownBugRow
 from raftmon.monitor.raft.database.reading import open_if_readable
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.run_log import RunLog
 
@@ -705,7 +707,7 @@ def explain_results(
     with open_if_readable(folder) as wire:
         for result in invalid:
             try:
-                ruled = _describe_rule_hits(RunFolder(folder).counters())
+                ruled = _describe_rule_hits(Recording.open(folder).counters)
                 evidence = collect(result, history, wire, log, stores, zero_ns, together, ruled)
                 explanation = explain(evidence, config if isinstance(config, dict) else {})
             except Exception as error:
@@ -744,7 +746,7 @@ def tampered(folder: Path) -> list[str]:
     return []
 
 
-def _describe_rule_hits(counters: Mapping[str, Any]) -> Iterator[str]:
-    for name, counts in (counters.get("rules") or {}).items():
-        if counts.get("hits") and not is_fault_rule(counters, name):
-            yield f"rule {name} acted on {format_rule_count(counters, name, counts['hits'])}"
+def _describe_rule_hits(counters: Counters) -> Iterator[str]:
+    for name, counts in counters.rules.items():
+        if counts.hits and not is_fault_rule(counters, name):
+            yield f"rule {name} acted on {format_rule_count(counters, name, counts.hits)}"

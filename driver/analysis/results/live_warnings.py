@@ -6,14 +6,13 @@ import math
 from collections.abc import Iterator
 
 from raftmon.driver.analysis.results.rule_outcomes import (
-    Counters,
     describe_idle_rules,
     find_rule_shortfalls,
-    get_decoder_counts,
     is_encrypted,
 )
-from raftmon.monitor.fidelity import find_disturbances
+from raftmon.monitor.fidelity import list_disturbances_so_far
 from raftmon.monitor.packets.tls_share import ENCRYPTED
+from raftmon.monitor.stored_counters import Counters
 
 NO_PACKETS = "no packet between the nodes reached the monitor: check the addresses of --node, and the iptables rules"
 
@@ -52,21 +51,17 @@ def _find_problems(counters: Counters) -> Iterator[tuple[str, str]]:
     for shortfall in find_rule_shortfalls(counters):
         yield shortfall.subject, shortfall.sentence
 
-    # Unfinished files are a disturbance only after the end.
-    recorder = {**(counters.get("recorder") or {}), "finished": True}
-    recorder.pop("packets", None)  # those on their way to the recorder are not missing
-    as_if_ended = {**counters, "finished": True, "recorder": recorder}
-    for disturbance in find_disturbances(as_if_ended, math.inf):
+    for disturbance in list_disturbances_so_far(counters, math.inf):
         yield disturbance.subject, disturbance.sentence
 
 
 def _find_absences(counters: Counters) -> Iterator[tuple[str, str]]:
     """Yield (subject, sentence) for everything that is expected and has not happened yet."""
-    if not counters.get("packets"):
+    if not counters.packets:
         yield "packets", NO_PACKETS
         return
 
-    decoded = get_decoder_counts(counters)
+    decoded = counters.decoded
     if decoded.get("packets") and not decoded.get("messages") and not is_encrypted(counters):
         yield "messages", "no Raft message was decoded: check --system, and the ports of --node"
 

@@ -20,7 +20,7 @@ from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind, order_i
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.stored_results import OutageRow, StoredResults
 from raftmon.monitor.recorder.leader_board import caught_up
-from raftmon.monitor.stored_counters import StoredCounters
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError
 
 _WITHOUT_REASON = (PhaseKind.CLIENT_TIMEOUT, PhaseKind.CLIENTS_IDLE, PhaseKind.UNEXPLAINED)
@@ -57,12 +57,12 @@ def _read_outage(row: OutageRow) -> Incident:
 
 
 def read_incidents(
-    recording: Recording, results: StoredResults, counters: StoredCounters | None = None, least_ms: float = OUTAGE_MS
+    recording: Recording, results: StoredResults, counters: Counters | None = None, least_ms: float = OUTAGE_MS
 ) -> Sequence[Incident]:
     """Return the incidents of a run, the cluster's first. Raises InputError if its history cannot be read.
 
     For a run that goes on, give its ``began_ns`` and ``faults`` so far as ``results``, and as ``counters`` its
-    monitor's ``stats() | windows()``.
+    monitor's, with their windows.
     """
     folder = recording.folder
     has_history = folder.history.exists() and folder.history.stat().st_size

@@ -7,10 +7,12 @@ from collections.abc import Mapping
 from dataclasses import MISSING, dataclass, field, fields
 from typing import Any, NamedTuple, TypedDict
 
+from msgspec import to_builtins
+
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.storage.older_runs.results import upgrade_exits, upgrade_results
 from raftmon.driver.storage.stored_results import CheckerRow, ConnectionWaitRow, ExplanationRow, NoteRow, OutageRow
-from raftmon.monitor.stored_counters import StoredCounters
+from raftmon.monitor.stored_counters import Counters, parse_counters
 
 
 class LeaderAt(NamedTuple):
@@ -138,7 +140,7 @@ class Results:
     - ``outages`` are those of the whole cluster.
     - ``incidents`` has ``Incident.to_json``. It is None in runs of earlier releases. In ``write_incidents``, only
       the writes failed.
-    - ``monitor`` is the content of ``monitor.json``, or None. ``config`` is ``RunConfig.to_json``.
+    - ``monitor`` has the counters of ``monitor.json``. ``config`` is ``RunConfig.to_json``.
     - ``explanations`` has ``Explanation.to_json`` of each anomaly (raftmon.driver.analysis.anomalies.explain).
     - ``rule_windows`` has rules that were active for a part of the run, as rows like those of faults.
     - ``disturbed`` states why the monitor or raftmon's clients influenced times. This does not affect the verdict.
@@ -156,7 +158,7 @@ class Results:
     checkers: dict[str, CheckerRow] = field(default_factory=dict)
     operations: dict[str, dict[str, Any]] = field(default_factory=dict)
     outages: list[OutageRow] = field(default_factory=list)
-    monitor: StoredCounters | None = None
+    monitor: Counters = field(default_factory=Counters)
     config: dict[str, Any] = field(default_factory=dict)
     error: str | None = None
     explanations: list[ExplanationRow] = field(default_factory=list)
@@ -186,6 +188,7 @@ class Results:
             for declared in fields(self)
             if declared.name not in ("facts", "error")
         }
+        content["monitor"] = to_builtins(self.monitor) if self.monitor else None
         return {**content, "valid": self.valid.value, **self.facts.to_json()}
 
     @classmethod
@@ -195,6 +198,7 @@ class Results:
         Raises ValueError or TypeError if the object has other content.
         """
         stored = upgrade_results(value)
-        arguments = _read_fields(cls, stored)
+        arguments = _read_fields(cls, {**stored, "monitor": None})
+        arguments["monitor"] = parse_counters(stored.get("monitor") or {})
         arguments |= {"valid": Valid(stored.get("valid", Valid.UNKNOWN)), "facts": RunFacts.from_json(stored)}
         return cls(**arguments)

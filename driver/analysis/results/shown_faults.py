@@ -6,7 +6,7 @@ import statistics
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, NamedTuple, cast
+from typing import Any, ClassVar, NamedTuple
 
 from raftmon.adapters.hooks import POWER_CUT
 from raftmon.driver.analysis.account.record import MOMENT_NS
@@ -16,7 +16,7 @@ from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted, format_duration
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.stored_results import StoredResults
-from raftmon.monitor.stored_counters import StoredCounters
+from raftmon.monitor.stored_counters import parse_counters
 from raftmon.setup.util.events import NodeKilled, RuleSignalled
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
@@ -70,7 +70,7 @@ def find_fault(faults: Sequence[ActedFault], name: str, did: str, start_ns: int)
 
 def list_shown_faults(results: StoredResults, log: RunLog) -> list[ShownFault]:
     """Return the faults that were done, and the user's rules that began or ended while the clients worked."""
-    faults = list_faults(results, log, cast(StoredCounters, results.get("monitor") or {}))
+    faults = list_faults(results, log, parse_counters(results.get("monitor") or {}))
     done = [row for row in (*results.get("faults", ()), *results.get("rule_windows", ())) if row.get("did")]
     rows = {find_fault(faults, row["name"], row["did"], in_force_ns(row) or 0): row for row in done}
     began_ns, ended_ns = results.get("began_ns") or 0, results.get("ended_ns") or NEVER

@@ -7,24 +7,26 @@ from collections.abc import Iterator
 
 from raftmon.driver.analysis.results.live_warnings import NO_PACKETS
 from raftmon.driver.analysis.results.results import Results, RunFacts
-from raftmon.driver.analysis.results.rule_outcomes import Counters, describe_interventions, is_encrypted
+from raftmon.driver.analysis.results.rule_outcomes import describe_interventions, is_encrypted
 from raftmon.driver.analysis.verdict.experiment import check_experiment, collect_warnings
 from raftmon.driver.analysis.verdict.wire import Invariants, unread_wire, wire_results
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.history import History
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import NoteRow
 from raftmon.monitor.config import MONITOR_CONFIG_FILE
 from raftmon.monitor.fidelity import Spoils, find_disturbances
 from raftmon.monitor.packets.tls_share import ENCRYPTED
+from raftmon.monitor.stored_counters import Counters
 
 _NO_HISTORY = "what clients saw was not checked"
 
 
 def judge_recording(folder: RunFolder) -> Results:
     """Return the results of an attached monitor. *Valid* means that its rules acted and Raft's invariants held."""
-    counters = folder.counters()
+    counters = Recording(folder).counters
     config = folder.read(MONITOR_CONFIG_FILE)
     no_operations = History([])
 
@@ -41,7 +43,7 @@ def judge_recording(folder: RunFolder) -> Results:
         sentences=[*(result.sentence for result in results), _NO_HISTORY],
         notes=[NoteRow(topic="history", text=_NO_HISTORY)],
         checkers={result.checker: result.as_json() for result in results},
-        monitor=counters or None,
+        monitor=counters,
         config={
             "attached": True,
             "system": config.get("decode"),
@@ -61,11 +63,11 @@ def judge_recording(folder: RunFolder) -> Results:
 
 
 def _explain_missing_messages(counters: Counters, system: str | None) -> str:
-    if not counters.get("packets"):
+    if not counters.packets:
         return NO_PACKETS
     if is_encrypted(counters):
         return f"Raft's invariants were not checked: {ENCRYPTED}"
-    if system is None or not counters.get("record"):
+    if system is None or not counters.record:
         return "Raft's invariants were not checked: that needs --system and --record"
     return unread_wire(counters, system) or "no Raft message was seen"
 

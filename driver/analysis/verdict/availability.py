@@ -20,6 +20,7 @@ from raftmon.driver.checkers.availability.checker import Availability, FaultWind
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns, list_node_acts, rule_windows
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.storage.stored_results import OutageRow
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.util.run_log import RunLog
 
 
@@ -35,7 +36,7 @@ def fault_windows(faults: Sequence[dict[str, Any]]) -> list[FaultWindow]:
 def make_availability(
     results: Sequence[Result],
     facts: RunFacts,
-    counters: Mapping[str, Any],
+    counters: Counters,
     outages: Sequence[OutageRow],
     disturbed: Sequence[str],
     quorum_lost_ms: float,
@@ -52,7 +53,7 @@ def make_availability(
         outage_ms=None if facts.ended_ns is None else longest_outage_ms,
         outage_at_least=any(outage["at_least"] for outage in outages),
         disturbed=disturbed,
-        rules=[name for name, counts in select_user_rules(counters).items() if counts.get("hits")],
+        rules=[name for name, counts in select_user_rules(counters).items() if counts.hits],
         quorum_lost_ms=quorum_lost_ms,
         waits_ms=_find_longest_waits(facts),
     )

@@ -14,7 +14,6 @@ import numpy as np
 from raftmon.adapters.hooks import CRASH, POWER_CUT
 from raftmon.driver.analysis.results.rule_outcomes import (
     EXPERIMENT,
-    Counters,
     Shortfall,
     describe_idle_rules,
     find_rule_shortfalls,
@@ -26,6 +25,7 @@ from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.functions import MUTATING, STORING, TAKING, words
 from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History
 from raftmon.driver.quantities import counted
+from raftmon.monitor.stored_counters import Counters
 
 FaultRow = Mapping[str, Any]
 
@@ -38,14 +38,13 @@ _ON_PROCESSES = ("pause", "kill", "stop", "restart")
 
 
 def check_experiment(
-    history: History, faults: Sequence[FaultRow], counters: Counters | None, *, requires_acts: bool = False
+    history: History, faults: Sequence[FaultRow], counters: Counters, *, requires_acts: bool = False
 ) -> list[Result]:
     """Return an *unknown* result with the causes if something requested did not happen, otherwise nothing.
 
-    ``faults`` are ``FaultRecord.to_json``. ``counters`` is the content of monitor.json, or None without a monitor.
+    ``faults`` are ``FaultRecord.to_json``.
     ``requires_acts`` is whether each named fault, and each rule that was given at the start, has to meet something.
     """
-    counters = counters or {}
     unmet = list(_find_unmet(faults, counters)) if requires_acts else []
     shortfalls = [
         *find_rule_shortfalls(counters),
@@ -62,18 +61,15 @@ def check_experiment(
     return [Result(Valid.UNKNOWN, EXPERIMENT, sentence, {"causes": causes}).with_advice(advice)]
 
 
-def collect_warnings(
-    faults: Sequence[FaultRow], counters: Counters | None, *, requires_acts: bool = False
-) -> list[str]:
+def collect_warnings(faults: Sequence[FaultRow], counters: Counters, *, requires_acts: bool = False) -> list[str]:
     """Return what lacked its full effect, and does not change the verdict. See ``check_experiment``."""
-    counters = counters or {}
     idle_rules = describe_idle_rules(counters)
     if requires_acts:
         faults = [fault for fault in faults if not describe_unmet_fault(fault)]
         idle_rules = {name: text for name, text in idle_rules.items() if name not in select_unmet_given(counters)}
 
-    warnings = [*idle_rules.values(), *counters.get("reloads_failed", ())]
-    warnings += counters.get("rule_warnings", ())
+    warnings = [*idle_rules.values(), *counters.reloads_failed]
+    warnings += counters.rule_warnings
     for fault in faults:
         if fault.get("ended_early"):
             warnings.append(f"the fault {fault['name']} ended early, because its rules were healed or removed")
@@ -90,8 +86,8 @@ def collect_warnings(
 
 def _describe_leaky_cuts(counters: Counters) -> list[str]:
     """Return a sentence for each rule that should have dropped all packets of a link, and that some could pass."""
-    windows = counters.get("rule_windows") or ()
-    names = {window["name"] for window in windows if window.get("leaky") and window["links"]}
+    windows = counters.rule_windows
+    names = {window.name for window in windows if window.leaky and window.links}
     return [
         f"packets could pass rule {name}, because it was paused or came after an accept rule; the check for a leader "
         "without a majority does not count this cut"

@@ -39,7 +39,7 @@ def explain_anomalies(
         explanations = [replace(stale, blame=blame, has_cause=True, known="", known_bugs=()) for stale in explanations]
 
     # A server has to survive lost messages and crashes. It cannot defend itself against false messages.
-    changes = describe_changed_data(folder.counters())
+    changes = describe_changed_data(Recording(folder).counters)
     if not changes:
         return explanations
     blame = (

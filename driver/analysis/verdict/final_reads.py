@@ -19,7 +19,9 @@ from raftmon.driver.histories.history import OUTCOMES, History
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.histories.outages import find_answered
 from raftmon.driver.storage.damage import DamageGuard
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.stored_counters import Counters
 
 ABOUT_NODES = (RECOVERY, MAJORITY)
 """The results that only the live run can determine."""
@@ -40,19 +42,18 @@ _LAST_READS_ADVICE = (
 
 
 def last_reads_result(
-    history: History, facts: RunFacts, faults: Sequence[Mapping[str, Any]], monitor: Mapping[str, Any] | None = None
+    history: History, facts: RunFacts, faults: Sequence[Mapping[str, Any]], monitor: Counters
 ) -> list[Result]:
     """Return *unknown* with the reason if some keys were not read after the last heal, otherwise nothing.
 
     Without faults, a sample of the keys is enough if no read failed. If a workload has no last reads, an operation must
     have succeeded. ``faults`` are rows with ``did`` and ``stop_ns``, including rules that were active for a time.
-    ``monitor`` is the content of monitor.json.
     """
     final = facts.final_reads
     injected = [fault for fault in faults if fault.get("did")]
     rules = {window["name"]: window["did"] for window in rule_windows(monitor) if window["stop_ns"] is None}
-    for name in list_lasting_rules(monitor or {}):
-        if (monitor or {})["rules"][name].get("scripted"):  # it has no window
+    for name in list_lasting_rules(monitor):
+        if monitor.rules[name].scripted:  # it has no window
             rules[name] = f"rule {name}"
     lasting = list(rules.values())
     advice = f"{final.advice}; else {_LAST_READS_ADVICE}" if final.advice and injected else final.advice
@@ -104,7 +105,7 @@ def kept_last_reads(folder: RunFolder, history: History) -> list[Result]:
     with DamageGuard("the final reads"):
         facts = RunFacts.from_json(saved)
         faults = [*facts.faults, *(saved.get("rule_windows") or [])]
-        return last_reads_result(history, facts, faults, folder.counters() or None)
+        return last_reads_result(history, facts, faults, Recording(folder).counters)
     return []
 
 

@@ -9,10 +9,9 @@ from __future__ import annotations
 import contextlib
 import copy
 import sqlite3
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from raftmon.driver.analysis.account.reading import read_account, recall_raft
 from raftmon.driver.analysis.anomalies.explain import Explanation, tampered
@@ -62,6 +61,7 @@ from raftmon.driver.storage.run_folder import CONFIG, FACTS, RunFolder
 from raftmon.driver.storage.stored_results import parse_results
 from raftmon.monitor.fidelity import Spoils
 from raftmon.monitor.raft.database.reading import open_messages
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.run_log import RunLog
 
@@ -135,7 +135,7 @@ def judge_cluster(folder: RunFolder, facts: RunFacts, *, trusted: bool = True) -
     config = folder.config
     history = read_history(folder.path)
     workload = config.get("workload", "register")
-    monitor = folder.counters() or None
+    monitor = Recording(folder).counters
 
     # The checkers turn their copy of the history into objects. Those are released before the messages are read.
     results = run_checkers(folder, copy.copy(history), workload, list(plan.get("nodes", {})), trusted=trusted)
@@ -162,7 +162,7 @@ def judge_cluster(folder: RunFolder, facts: RunFacts, *, trusted: bool = True) -
     results += check_experiment(history, facts.faults, monitor, requires_acts=facts.requires_acts)
     # Availability is reported, but is no part of the verdict.
     lost_ms = measure_time_without_quorum_ms(log, plan, facts)
-    checker = make_availability(results, facts, monitor or {}, outages, disturbed, lost_ms, log)
+    checker = make_availability(results, facts, monitor, outages, disturbed, lost_ms, log)
     availability = check_safely(checker, history)
 
     reasons = _reasons(history, facts)
@@ -204,16 +204,14 @@ def judge_cluster(folder: RunFolder, facts: RunFacts, *, trusted: bool = True) -
         rule_windows=timed_rules,
         disturbed=disturbed,
         leaders_at_once=[overlap.to_json(facts.began_ns or 0) for overlap in account.raft.overlaps],
-        interventions=describe_interventions(monitor or {}),
+        interventions=describe_interventions(monitor),
         warnings=unsent
         + collect_warnings(facts.faults, monitor, requires_acts=facts.requires_acts)
         + quote_doubt(folder),
     )
 
 
-def check_nodes(
-    folder: RunFolder, history: History, facts: RunFacts, monitor: Mapping[str, Any] | None, log: RunLog
-) -> list[Result]:
+def check_nodes(folder: RunFolder, history: History, facts: RunFacts, monitor: Counters, log: RunLog) -> list[Result]:
     """Return the results ``ABOUT_NODES``: whether a node has failed, and whether a leader did without a majority."""
     plan = {**folder.read(CONFIG), "began_ns": facts.began_ns}
     removed_ns = _find_first_removal_ns(folder.messages)

@@ -7,10 +7,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any, NamedTuple
 
+from msgspec import to_builtins
+
 from raftmon.driver.analysis.anomalies.evidence import MAJORITY
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History
 from raftmon.driver.histories.operation import Operation
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.util.events import MemberChanged
 from raftmon.setup.util.run_log import RunLog
 
@@ -31,7 +34,7 @@ class Isolation(NamedTuple):
 def majority_result(
     history: History,
     plan: Mapping[str, Any],
-    monitor: Mapping[str, Any] | None,
+    monitor: Counters,
     log: RunLog,
     *,
     raft: bool = False,
@@ -40,7 +43,7 @@ def majority_result(
     """Return a result if a leader acknowledged writes while it was cut off from all other nodes.
 
     A write counts if it was called and acknowledged during the cut, and the node reported all that time that it leads.
-    ``plan`` is the content of config.json, ``monitor`` that of monitor.json. ``raft`` is whether the nodes replicate a
+    ``plan`` is the content of config.json. ``raft`` is whether the nodes replicate a
     log by Raft messages. The result is *unknown* if they do not, and if the adapter does not define whether the system
     needs a majority (``AdapterHooks.needs_majority``). ``removed_ns`` is when a message first removed a member.
 
@@ -59,7 +62,7 @@ def majority_result(
     if any(fault.started.changes_members for fault in log.faults):
         changed_ns = 0  # a user's fault may have changed them long before it reported that
 
-    cuts = [*((monitor or {}).get("rule_windows") or ()), *map(asdict, log.sender_cuts)]
+    cuts = [*to_builtins(monitor.rule_windows), *map(asdict, log.sender_cuts)]
     caveats = []
     for isolation in find_isolations(nodes, cuts):
         # A follower may forward writes, so only those count after which the node still claimed to lead.

@@ -17,7 +17,7 @@ from __future__ import annotations
 import math
 import signal
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES, UNCLEAR
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
@@ -30,7 +30,7 @@ from raftmon.driver.histories.history import NEVER
 from raftmon.driver.storage.repetition import TEST
 from raftmon.driver.storage.stored_results import parse_results
 from raftmon.monitor.fidelity import Spoils, describe_drops, describe_starvation, find_disturbances
-from raftmon.monitor.stored_counters import StoredCounters
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.process.limits import STOP_GRACE_S
 from raftmon.setup.util.events import MemberChanged, NodeDied, NodeStarted
 from raftmon.setup.util.mechanisms import Mechanism
@@ -62,7 +62,7 @@ class _Failure(NamedTuple):
 def recovery_result(
     facts: RunFacts,
     plan: Mapping[str, Any],
-    monitor: Mapping[str, Any] | None,
+    monitor: Counters,
     log: RunLog,
     tampered: Sequence[str] = (),
     removed_ns: int = NEVER,
@@ -76,7 +76,7 @@ def recovery_result(
     if config.get("allow_crash") or facts.out_of_space or facts.running is None or not plan.get("nodes"):
         return []
 
-    failures = list(_NodeJudge(facts, plan, monitor or {}, log, tampered, removed_ns).find_failures())
+    failures = list(_NodeJudge(facts, plan, monitor, log, tampered, removed_ns).find_failures())
     details = {"exits": list(facts.exits), "not_serving": list(facts.not_serving), "running": list(facts.running)}
     acceptance = _ACCEPT_IN_TEST if TEST in plan else _ACCEPT
     if certain := [failure.sentence for failure in failures if not failure.doubt]:
@@ -108,7 +108,7 @@ class _NodeJudge:
         self,
         facts: RunFacts,
         plan: Mapping[str, Any],
-        monitor: Mapping[str, Any],
+        monitor: Counters,
         log: RunLog,
         tampered: Sequence[str],
         removed_ns: int,
@@ -120,7 +120,7 @@ class _NodeJudge:
         self._log = log
 
         self._tampered = [*tampered, *describe_changed_data(monitor)]
-        if self._config.get("scripts") and monitor.get("modified") and not describe_changed_data(monitor):
+        if self._config.get("scripts") and monitor.modified and not describe_changed_data(monitor):
             self._tampered.append("rules in Python may have changed what nodes sent")
 
         # If a user's own tool has removed a member, the recording does not say which.
@@ -170,8 +170,7 @@ class _NodeJudge:
 
         A server may wait in its shutdown until the cluster has taken over its duties.
         """
-        counters = cast(StoredCounters, self._monitor)
-        faults = list_faults(parse_results(self._facts.to_json()), self._log, counters)
+        faults = list_faults(parse_results(self._facts.to_json()), self._log, self._monitor)
         for start_ns, stop_ns in list_hindrances(faults):
             if start_ns < until_ns and since_ns < (stop_ns or NEVER):
                 return False
@@ -234,7 +233,7 @@ class _NodeJudge:
         """Yield a failure if a majority ran, and no quorum served. In doubt, the final reads make it *unknown*."""
         if self._tampered or any(fault.severity == UNCLEAR for fault in self._destructive):
             return
-        if self._monitor.get("finished") and any(
+        if self._monitor.finished and any(
             disturbance.spoils is Spoils.RECORD for disturbance in find_disturbances(self._monitor, math.inf)
         ):
             return
@@ -297,10 +296,10 @@ def _find_crashed_nodes(crashes: Iterable[Mapping[str, Any]], at_ns: int) -> set
     return nodes
 
 
-def _may_have_rules_at_end(config: Mapping[str, Any], monitor: Mapping[str, Any] | None, facts: RunFacts) -> bool:
+def _may_have_rules_at_end(config: Mapping[str, Any], monitor: Counters, facts: RunFacts) -> bool:
     """Whether rules of the user may have been in force while the recovery was judged."""
     if facts.lifted_rules is not None:
-        return bool(list_lasting_rules(monitor or {}))  # added after the others were lifted
+        return bool(list_lasting_rules(monitor))  # added after the others were lifted
     if config.get("scripts") or any("@" not in rule for rule in config.get("rules") or ()):
         return True
     return any(window["stop_ns"] is None for window in rule_windows(monitor, None, facts.ended_ns))

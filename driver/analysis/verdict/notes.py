@@ -9,28 +9,25 @@ from rich.filesize import decimal
 
 from raftmon.adapters.file_check import DOUBT_FILE
 from raftmon.driver.analysis.results.results import RunFacts
-from raftmon.driver.analysis.results.rule_outcomes import (
-    get_decoder_counts,
-)
 from raftmon.driver.analysis.verdict.final_reads import (
     describe_partial_reads,
 )
 from raftmon.driver.analysis.verdict.wire import unread_wire
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import NoteRow
+from raftmon.monitor.stored_counters import Counters
 
 _MAX_UNDECODED_SHARE = 0.5
 """If more than this share of the bytes between nodes was not understood, the messages are called incomplete."""
 
 
-def describe_undecoded_traffic(counters: Mapping[str, Any] | None, config: Mapping[str, Any]) -> list[str]:
-    """Return messages on traffic that was not decoded. ``counters`` is the content of monitor.json."""
+def describe_undecoded_traffic(counters: Counters, config: Mapping[str, Any]) -> list[str]:
+    """Return messages on traffic that was not decoded."""
     note = unread_wire(counters, str(config.get("system", "")), config.get("nodes"))
     notes = [note] if note else []
-    recorder = (counters or {}).get("recorder") or {}
-    decoder_counts = get_decoder_counts(counters or {})
+    decoder_counts = counters.decoded
     messages = int(decoder_counts.get("messages") or 0)
-    size = int(recorder.get("bytes") or 0)
+    size = counters.recorder.bytes if counters.recorder else 0
     undecoded = sum(int(decoder_counts.get(name) or 0) for name in ("foreign_bytes", "unparsed_bytes"))
     if messages and undecoded > _MAX_UNDECODED_SHARE * size:
         rest = f"{decimal(undecoded)} were not understood"
@@ -45,7 +42,7 @@ def quote_doubt(folder: RunFolder) -> list[str]:
 
 
 def collect_notes(
-    facts: RunFacts, monitor: Mapping[str, Any] | None, config: Mapping[str, Any], *, has_final_reads: bool
+    facts: RunFacts, monitor: Counters, config: Mapping[str, Any], *, has_final_reads: bool
 ) -> Iterator[NoteRow]:
     """Yield the limits of what was checked that change no verdict."""
     for text in describe_undecoded_traffic(monitor, config):

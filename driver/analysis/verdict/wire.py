@@ -15,7 +15,7 @@ import orjson
 from rich.filesize import decimal
 
 from raftmon.adapters.registry import SYSTEMS
-from raftmon.driver.analysis.results.rule_outcomes import get_decoder_counts, is_encrypted
+from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.analysis.verdict.final_log import find_final_terms
 from raftmon.driver.analysis.verdict.log_gaps import find_log_gaps
 from raftmon.driver.analysis.verdict.spellings import LongValues, RespelledKeys
@@ -27,6 +27,7 @@ from raftmon.driver.checkers.wire.checker import Committed, Wire, same_text, wri
 from raftmon.driver.histories.byte_text import RECORDED_BYTES, recorded_text, without_unrecorded
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.workloads.base import hooks
 from raftmon.driver.workloads.registry import parameters_of
@@ -54,6 +55,7 @@ from raftmon.monitor.raft.inferences import describe_doubts, describe_inferred, 
 from raftmon.monitor.raft.message import CONDITIONAL, WRITE, effect_of
 from raftmon.monitor.raft.violations import INVARIANTS
 from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.raft_wire import NAME
 from raftmon.setup.util.file_names import has_suffix
@@ -418,17 +420,17 @@ def _deviations(connection: sqlite3.Connection) -> list[str]:
     return deviations
 
 
-def unread_wire(counters: Mapping[str, Any] | None, system: str, nodes: object = None) -> str | None:
+def unread_wire(counters: Counters, system: str, nodes: object = None) -> str | None:
     """Return a message if the nodes communicated and no Raft message was decoded, otherwise None.
 
-    ``counters`` is the content of ``monitor.json``. There is no message if recording was disabled, or if the system has
-    no codec and its nodes were silent. ``nodes`` is the size of the cluster, if it is known.
+    There is no message if recording was disabled, or if the system has no codec and its nodes were silent. ``nodes`` is
+    the size of the cluster, if it is known.
     """
-    recorder = (counters or {}).get("recorder") or {}
-    messages = (recorder.get("sinks") or {}).get("messages")
-    if messages is None or messages.get("messages"):
+    recorder = counters.recorder
+    messages = counters.decoded
+    if recorder is None or not messages or messages.get("messages"):
         return None
-    if is_encrypted(counters or {}):
+    if is_encrypted(counters):
         return (
             "the nodes use TLS, so no Raft message was read and Raft's invariants were not checked; raftmon does not "
             "terminate TLS, because a proxy would hide the handshakes, resets and buffering that TLS adds"
@@ -442,14 +444,14 @@ def unread_wire(counters: Mapping[str, Any] | None, system: str, nodes: object =
         return "a single node sends no Raft messages, so Raft's invariants were not checked"
     if known is not None and known.raft_is_read:
         return (
-            f"0 Raft messages decoded in {recorder.get('packets', 0):,} packets: Raft's invariants were not checked; "
+            f"0 Raft messages decoded in {recorder.packets:,} packets: Raft's invariants were not checked; "
             f"this version or configuration of {system} may use a protocol that raftmon cannot read"
         )
     if not unread:
-        if not is_described(system) and recorder.get("bytes", 0) < _SILENT_BYTES:
+        if not is_described(system) and recorder.bytes < _SILENT_BYTES:
             return None
         return (
-            f"0 Raft messages read in {recorder.get('packets', 0):,} packets between nodes, so Raft's rules and the "
+            f"0 Raft messages read in {recorder.packets:,} packets between nodes, so Raft's rules and the "
             "log were not checked (docs/reference/raft-by-names.md)"
         )
     return (
@@ -465,14 +467,14 @@ def wire_results(folder: RunFolder, history: History, workload: str, *, live: bo
     defines which entries write a key. During a ``live`` run, the monitor has not reported yet what it could not decode.
     """
     path = folder.messages
-    counters = folder.counters()
-    decoder_counts = get_decoder_counts(counters)
+    counters = Recording(folder).counters
+    decoder_counts = counters.decoded
     if not path.exists() or not (live or decoder_counts.get("messages")):
         return []
 
     with open_messages(path) as connection:
         unread_bytes = sum(int(decoder_counts.get(name) or 0) for name in ("unparsed_bytes", "hole_bytes"))
-        lossy = not live and (has_gaps(counters) or not counters.get("finished"))
+        lossy = not live and (has_gaps(counters) or not counters.finished)
         codec_error = str(decoder_counts.get("unparsed_first") or "")
         obstacle = _why_log_is_not_comparable(connection) if workload in _COMPARED_WORKLOADS else ""
         has_writes = obstacle and any(operation.f == "write" and operation.ok for operation in history)

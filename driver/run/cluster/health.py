@@ -14,6 +14,7 @@ from raftmon.driver.checkers.peers import APART_ADVICE
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.lifecycle import describe_split
 from raftmon.driver.run.cluster.members import VOTER
+from raftmon.monitor.control.client import read_counters
 from raftmon.setup.process.limits import START_S
 
 _RETRY_S = 0.2
@@ -60,7 +61,7 @@ def quorum_answers(cluster: Cluster, timeout_s: float) -> bool:
 
 def has_lasting_rules(cluster: Cluster) -> bool:
     """Whether a rule of the user has acted, and is still in force."""
-    return cluster.monitor is not None and bool(list_lasting_rules(cluster.monitor.stats()))
+    return cluster.monitor is not None and bool(list_lasting_rules(read_counters(cluster.monitor)))
 
 
 def allow_for_elections(cluster: Cluster, limit_s: float) -> float:

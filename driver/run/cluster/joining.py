@@ -16,7 +16,7 @@ from raftmon.adapters.base import Adapter, open_client
 from raftmon.adapters.capabilities import LocalRead, OneNode
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.checkers.peers import connected_groups
-from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.raft.database.contents import SENT_BY_LEADER
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError
@@ -105,12 +105,12 @@ class JoinWatch:
         return []
 
     def _watch_write(self, monitor: MonitorClient, nodes: Sequence[Host]) -> list[Host]:
-        packets_before = monitor.stats()["links"]
+        packets_before = read_counters(monitor).links
         self._write_marker()
         time.sleep(_RECORDING_S)  # the packets of one request to join must not span all rounds
 
         def list_silent() -> list[Host]:
-            packets = monitor.stats()["links"]
+            packets = read_counters(monitor).links
             active = [link for link, count in packets.items() if count > packets_before.get(link, 0)]
             return self._find_unconnected(nodes, active)
 

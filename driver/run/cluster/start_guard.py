@@ -16,7 +16,7 @@ from typing import Protocol
 from raftmon.driver.run.cluster.user_rules import RuleWatch
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.fidelity import describe_starvation
 from raftmon.setup.errors import NotFormed, RaftmonError
 from raftmon.setup.process.node import NodeProcess, NodeStartError
@@ -76,7 +76,9 @@ class StartGuard:
         except (NodeStartError, NotFormed) as error:
             reason = self._lifted_because or self._describe(watch, missing)
             wait_ns = find_mark(error, TIMEOUT_MARK)
-            if not reason or (wait_ns and describe_starvation(cluster.monitor.stats(), *wait_ns)):  # the error names it
+            if not reason or (
+                wait_ns and describe_starvation(read_counters(cluster.monitor), *wait_ns)
+            ):  # the error names it
                 raise
             if crashed := self._list_crashed_nodes():
                 if not watch.has_changed_data():

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from raftmon.driver.analysis.results.rule_outcomes import select_user_rules
 from raftmon.driver.checkers.availability.rule_windows import describe_rules
-from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.rules.language import rule_from_item, write_rule
 from raftmon.monitor.rules.rule import Rule
 from raftmon.monitor.rules.sources import split_window
@@ -22,8 +22,8 @@ class RuleWatch:
 
     def __init__(self, monitor: MonitorClient | None) -> None:
         self._monitor = monitor
-        rules = {} if monitor is None else select_user_rules(monitor.stats())
-        self._hits_before = {name: counts["hits"] for name, counts in rules.items()}
+        rules = select_user_rules(read_counters(monitor))
+        self._hits_before = {name: counts.hits for name, counts in rules.items()}
 
     def describe_hindrance(self, down: Iterable[str] = ()) -> str:
         """Name the rules that have acted since, hold messages, or killed or paused one of the nodes ``down``.
@@ -32,16 +32,16 @@ class RuleWatch:
         """
         if self._monitor is None:
             return ""
-        counters = self._monitor.stats()
+        counters = read_counters(self._monitor)
         names = self._find_acting()
 
-        last_acts = {act["node"]: act for act in counters["node_acts"]}
-        acts = [last_acts[node] for node in down if node in last_acts and last_acts[node]["what"] != "resumed"]
-        names -= {act["rule"] for act in acts}
+        last_acts = {act.node: act for act in counters.node_acts}
+        acts = [last_acts[node] for node in down if node in last_acts and last_acts[node].what != "resumed"]
+        names -= {act.rule for act in acts}
 
         texts = {name: write_rule(rule) for name, rule in self._read_lines(names).items()}
         acting = describe_rules({"name": name, "rule": texts.get(name)} for name in sorted(names))
-        clauses = [f"rule {act['rule']} {act['what']} {act['node']}" for act in acts]
+        clauses = [f"rule {act.rule} {act.what} {act.node}" for act in acts]
         return " and ".join([*clauses, f"{acting} acted meanwhile"] if acting else clauses)
 
     def postpone_acting(self, scripts: Iterable[str] = ()) -> list[str]:
@@ -56,21 +56,21 @@ class RuleWatch:
 
     def has_changed_data(self) -> bool:
         """Whether a rule has changed the content of packets or messages, which no server has to tolerate."""
-        rules = {} if self._monitor is None else select_user_rules(self._monitor.stats())
-        return any(counts.get("changed") for counts in rules.values())
+        rules = select_user_rules(read_counters(self._monitor))
+        return any(counts.changed for counts in rules.values())
 
     def _find_acting(self) -> set[str]:
         if self._monitor is None:
             return set()
-        rules = select_user_rules(self._monitor.stats())
-        names = {name for name, counts in rules.items() if counts["hits"] > self._hits_before.get(name, 0)}
+        rules = select_user_rules(read_counters(self._monitor))
+        names = {name for name, counts in rules.items() if counts.hits > self._hits_before.get(name, 0)}
         return names | {message["rule"] for message in self._monitor.held()} & rules.keys()
 
     def _read_lines(self, names: set[str]) -> dict[str, Rule]:
         """Return those of the named rules that are written as a line, without their names."""
         if self._monitor is None:
             return {}
-        hosts = sort_numerically({host for link in self._monitor.stats()["links"] for host in link.split("->")})
+        hosts = sort_numerically({host for link in read_counters(self._monitor).links for host in link.split("->")})
         return {
             item["name"]: replace(rule_from_item(item, hosts), name="")
             for item in self._monitor.rules()

@@ -21,6 +21,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import msgspec
 import orjson
 
 from raftmon.driver.run.cluster.leadership import WIRE, LeaderSeen
@@ -30,7 +31,7 @@ from raftmon.driver.run.faults.nodes import KillFault, KillN, PauseFault, Restar
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord, FaultWorkers
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import read_wall_offset_ns
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.raft.database.times import convert_message_times
@@ -179,10 +180,13 @@ def remove_pauses(folder: Path, pauses: Sequence[tuple[int, int]]) -> None:
             with written_whole(path) as partial, path.open("rb") as lines, partial.open("wb") as out:
                 out.writelines(orjson.dumps(convert_times(orjson.loads(line), convert)) + b"\n" for line in lines)
 
-    if counters := convert_times(RunFolder(folder).counters(), convert):
+    if counters := Recording.open(folder).counters:
         # The monitor's freezes of the nodes were these pauses.
-        counters["node_acts"] = [act for act in counters.get("node_acts", []) if act["what"] != "frozen"]
-        write_whole(folder / COUNTERS_FILE, orjson.dumps(counters, option=orjson.OPT_INDENT_2))
+        counters = msgspec.structs.replace(
+            counters, node_acts=[act for act in counters.node_acts if act.what != "frozen"]
+        )
+        moved = convert_times(msgspec.json.decode(msgspec.json.encode(counters)), convert)
+        write_whole(folder / COUNTERS_FILE, msgspec.json.format(msgspec.json.encode(moved)))
 
     if locate_messages(folder).exists():
         offset_ns = _move_messages(locate_messages(folder), convert)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.histories.operation import LAST_READS, Outcome
+from raftmon.driver.storage.older_runs.counters import upgrade_counters
 from raftmon.driver.storage.stored_results import (
     CheckerRow,
     ExplanationRow,
@@ -52,6 +53,8 @@ def upgrade_results(content: Mapping[str, Any]) -> StoredResults:
     if isinstance(faults := content.get("faults"), list):
         content = {**content, "faults": [_upgrade_receipt(fault) for fault in faults]}
     results = parse_results(content)
+    if monitor := results.get("monitor"):
+        results["monitor"] = upgrade_counters(monitor)
 
     checkers = results.get("checkers", {})
     for name, row in checkers.items():

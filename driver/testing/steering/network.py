@@ -18,6 +18,7 @@ from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable
 from raftmon.driver.testing.steering.advice import suggest_traits
 from raftmon.driver.testing.steering.messages import Message, MessageLog
 from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
+from raftmon.monitor.control.client import read_counters
 from raftmon.monitor.fidelity import describe_starvation
 from raftmon.monitor.message_rules.calls import NO_COPIES
 from raftmon.monitor.message_rules.reach import reach_of
@@ -209,7 +210,7 @@ class SteeredNetwork:
     def kept(self, text: str, *evidence: Message | None) -> None:
         """Report that the rule was kept, with the messages that show that the node faced the decision."""
         self._check_steering()
-        undeliverable = self.monitor.stats()["messages"]["undeliverable"]
+        undeliverable = read_counters(self.monitor).messages.undeliverable
         self.need(not undeliverable, f"{undeliverable} held or copied messages could not be delivered")
         note(_with_evidence(text, evidence))
 
@@ -225,7 +226,7 @@ class SteeredNetwork:
 
     def _learn_transport(self) -> None:
         """Find out what the transport allows. A codec with several transports knows that only from the traffic."""
-        self.has_calls = not self.monitor.stats()["messages"].get("one_way", True)
+        self.has_calls = not read_counters(self.monitor).messages.one_way
         if self.has_calls:
             self.codec = replace(
                 self.codec, refuses={"duplicate": NO_COPIES, "replay": NO_COPIES, **self.codec.refuses}
@@ -236,7 +237,7 @@ class SteeredNetwork:
         self.need(not escaped, f"{escaped} packets passed the monitor unread")
 
     def _count_unread(self) -> int:
-        return reach_of(self.monitor.stats()).unread
+        return reach_of(read_counters(self.monitor)).unread
 
     def _require_alive(self, *, is_waiting: bool = False) -> None:
         """Raise RuleBroken if a node has ended by itself. While a step ``is_waiting``, see ``within``."""
@@ -259,16 +260,15 @@ class SteeredNetwork:
 
     def _explain_obstacle(self, obstacle: str) -> str:
         """Return the row of a test that was not set up: raftmon's own failure, or the obstacle and what may help."""
-        stats = self.monitor.stats()
-        counters = stats["messages"]
-        if failed := counters.get("undeliverable", 0) + counters.get("failed", 0):
-            reason = f" ({errors[-1]})" if (errors := counters.get("errors")) else ""
+        counters = read_counters(self.monitor)
+        if failed := counters.messages.undeliverable + counters.messages.failed:
+            reason = f" ({errors[-1]})" if (errors := counters.messages.errors) else ""
             return f"raftmon could not deliver {counted(failed, 'held or copied message')}{reason}"
 
         if corrections := self._log.list_corrections():  # misread messages would suggest wrong traits
             return "\n".join([obstacle, *corrections])
         since_ns = self.now() - round(self.patience_s * 1e9)
-        if starvation := describe_starvation(stats, since_ns, self.now()):  # and so would late ones
+        if starvation := describe_starvation(counters, since_ns, self.now()):  # and so would late ones
             return f"{obstacle}\n{starvation}"
         messages = self.messages(ANY, after=0)
         hints = suggest_traits(messages, self.traits, self.cluster.inner.restarted(), self._step_ns)

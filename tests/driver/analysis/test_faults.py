@@ -3,8 +3,10 @@
 import pytest
 
 from raftmon.driver.analysis.faults import list_faults
+from raftmon.driver.storage.older_runs.counters import upgrade_counters
 from raftmon.setup.util.events import RulesPaused, RulesResumed, WorkloadBegan, WorkloadEnded
 from raftmon.setup.util.run_log import RunLog
+from tests.support.counters import make_counters
 
 CUT = {"name": "cut", "rule": "n1->n2 drop", "start_ns": 200, "stop_ns": 800, "hits": 9, "links": ["n1->n2"]}
 HITS = {"name": "mine", "rule": None, "first_ns": 300, "last_ns": 400, "hits": 2}
@@ -25,13 +27,15 @@ def make_log(*switches_ns):
     ],
 )
 def test_a_pause_acts_like_a_heal(switches_ns, periods):
-    (rule,) = list_faults({}, make_log(*switches_ns), {"rule_windows": [CUT | {"leaky": bool(switches_ns)}]})
+    (rule,) = list_faults(
+        {}, make_log(*switches_ns), make_counters({"rule_windows": [CUT | {"leaky": bool(switches_ns)}]})
+    )
     assert list(rule.periods) == [cut[:2] for cut in rule.cuts] == periods
     assert (rule.start_ns, rule.stop_ns) == (periods[0][0], periods[-1][1])
 
 
 def test_a_rule_behind_an_accept_is_no_cut():
-    (rule,) = list_faults({}, make_log(), {"rule_windows": [CUT | {"leaky": True}]})
+    (rule,) = list_faults({}, make_log(), make_counters({"rule_windows": [CUT | {"leaky": True}]}))
     assert (rule.periods, rule.cuts) == (((200, 800),), ())
 
 
@@ -46,7 +50,7 @@ def test_a_rule_behind_an_accept_is_no_cut():
     ids=["window", "whole run", "lifted", "earlier release"],
 )
 def test_a_rule_in_python_is_dated_by_its_hits_only_if_it_has_no_window(window, length, in_force):
-    (rule,) = list_faults({}, make_log(), {"rule_hits": [HITS | window]})
+    (rule,) = list_faults({}, make_log(), make_counters(upgrade_counters({"rule_hits": [HITS | window]})))
     assert ((rule.start_ns, rule.stop_ns), rule.periods) == (length, (in_force,))
 
 
@@ -54,5 +58,7 @@ def test_a_heal_and_a_pause_end_the_cuts_of_an_intermittent_fault():
     cuts = [{"start_ns": 200, "stop_ns": 400}, {"start_ns": 600, "stop_ns": 800}]
     row = {"name": "flap", "did": "flaps", "start_ns": 200, "stop_ns": 800, "links": ["n1->n2"], "cuts": cuts}
     windows = [CUT | {"stop_ns": 250}, CUT | {"start_ns": 600, "leaky": True}]
-    (fault,) = list_faults({"faults": [row]}, make_log(700), {"rule_windows": windows, "rule_owners": {"cut": "fault"}})
+    (fault,) = list_faults(
+        {"faults": [row]}, make_log(700), make_counters({"rule_windows": windows, "rule_owners": {"cut": "fault"}})
+    )
     assert fault.repeated_cuts == ((200, 250), (600, 700))

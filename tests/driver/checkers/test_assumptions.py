@@ -16,6 +16,7 @@ from raftmon.driver.histories.history import MONOTONIC, ONE_IN_FLIGHT, READABLE
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS
+from tests.support.counters import make_counters
 
 
 def event(process, kind, f, value, time_ns, **more):
@@ -94,8 +95,8 @@ def test_repeated_values_outside_a_run_are_the_searchs_matter(tmp_path):
 def test_a_monitor_that_lost_packets_is_named(tmp_path):
     from raftmon.monitor.fidelity import disturbances as reasons
 
-    lossy = {"queue_drops": 3}
-    expected = reasons(lossy)
+    lossy = {"finished": True, "truncated": 3}
+    expected = reasons(make_counters(lossy))
     result = assumed(tmp_path, WROTE, monitor=lossy, config=RUN)
     assert expected
     assert names(result) == [FIDELITY] * len(expected)
@@ -106,6 +107,13 @@ def test_a_monitor_that_lost_packets_is_named(tmp_path):
 def test_counters_that_cannot_be_read_are_named(tmp_path, content):
     (tmp_path / "monitor.json").write_bytes(content)
     assert names(assumed(tmp_path, WROTE, config=RUN)) == [FIDELITY]
+
+
+def test_a_damaged_count_is_not_taken_for_zero(tmp_path):
+    with pytest.warns(RuntimeWarning, match=r"left out \$.truncated of monitor.json"):
+        result = assumed(tmp_path, WROTE, monitor={"finished": True, "truncated": "3"}, config=RUN)
+    assert names(result) == [FIDELITY]
+    assert "$.truncated" in result.sentence
 
 
 def test_a_monitored_run_without_counters_is_named(tmp_path):

@@ -15,6 +15,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.tracker import Tracker
 from tests.monitor.raft.wire import message
+from tests.support.counters import make_counters
 
 STATS = {
     "packets": 300,
@@ -39,9 +40,9 @@ def record(path: Path):
     return open_store(path)
 
 
-def drawn(*arguments: Any, **options: Any) -> str:
+def drawn(title: str, stats: dict, before: dict | None = None, *arguments: Any, **options: Any) -> str:
     console = NeutralConsole(width=100, record=True, file=io.StringIO())
-    console.print(screen(*arguments, **options))
+    console.print(screen(title, make_counters(stats), before and make_counters(before), *arguments, **options))
     return console.export_text()
 
 

@@ -21,6 +21,7 @@ from raftmon.driver.workloads.base import Call
 from raftmon.driver.workloads.deliveries import LogWorkload
 from raftmon.setup.topology import Topology
 from tests.driver.workloads.fake_store import FakeStore
+from tests.support.counters import make_counters
 
 ALL = ["k0", "k1", "k2"]
 
@@ -197,6 +198,6 @@ def test_reads_that_fail_for_lack_of_a_pattern_get_the_advice_for_the_file(tmp_p
 
     final = read_back(cluster(path, system, 1), Reads(1), 1.0, most_s=0.1)
 
-    (result,) = last_reads_result(History([]), RunFacts(final_reads=final), [])
+    (result,) = last_reads_result(History([]), RunFacts(final_reads=final), [], make_counters())
     assert system.warning in result.sentence
     assert "faults" not in result.sentence

@@ -2,14 +2,12 @@
 
 import json
 import re
-from typing import get_type_hints
 
 import pytest
 
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, list_runs
-from raftmon.monitor.stored_counters import StoredCounters
 from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.events import PacketsFlushed
 from tests.driver.analysis.report.test_web import in_node
@@ -54,16 +52,12 @@ def own_run(tmp_path_factory):
 
 
 def test_a_fault_keeps_its_rule_apart_from_a_users_rule_of_the_same_name(own_run):
-    counters = own_run.counters()
+    counters = own_run.read("monitor.json")
     assert counters["rules"]["dead-n3"]["hits"] == 0
     assert counters["rules"]["dead-n3-2"]["hits"] > 0
     assert "dead-n3" not in counters["rule_owners"]
     assert counters["rule_owners"]["dead-n3-2"] == "fault"
     assert "rule dead-n3 matched nothing" in own_run.results()["checkers"]["experiment"]["text"]
-
-
-def test_the_records_have_the_fields_of_a_real_monitor_json(own_run):
-    assert set(own_run.counters()) == set(get_type_hints(StoredCounters))
 
 
 def judge_with_names(folder, names):
@@ -89,7 +83,7 @@ def judge_with_names(folder, names):
 
 
 def test_a_users_rule_is_judged_alike_under_each_of_raftmons_names(own_run, tmp_path):
-    owners = own_run.counters()["rule_owners"]
+    owners = own_run.read("monitor.json")["rule_owners"]
     assert set(owners.values()) == {"fault", "setup"}
     names = sorted({*(name for name in owners if "." not in name), "dead-links", "first-leader", "loss-10"})
     neutral_names = [f"mine-{letter}" for letter, _ in zip("abcdefghijklmnop", names, strict=False)]

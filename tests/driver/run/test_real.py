@@ -152,7 +152,7 @@ def test_faults_are_done_and_healed_and_the_verdict_stands(tmp_path: Path):
 def test_transparent_nodes_know_each_other_by_their_real_addresses(tmp_path: Path):
     folder, results = run(config(transparent=True, nodes=5, rate=RATE), tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
-    assert results.monitor["packets"] > 0
+    assert results.monitor.packets > 0
     assert b"10.78." not in (folder.path / "nodes" / "n1" / "stdout.log").read_bytes()
 
 

@@ -13,6 +13,7 @@ from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.run import screen as screen_module
 from raftmon.driver.run.progress import PHASES
 from raftmon.driver.run.screen import RunScreen
+from tests.support.counters import make_counters
 
 MONITOR = {"packets": 1200, "truncated": 3, "dropped": 5, "queue_kernel_dropped": 2, "queue_user_dropped": 1}
 RESULTS = {"valid": "valid", "sentences": [], "monitor": {**MONITOR, "own_time_us": {"p50": 5.2, "p99": 90.0}}}
@@ -69,7 +70,7 @@ def test_removed_rules_keep_their_line_and_rules_of_faults_have_none():
 
 
 def test_the_counts_of_a_rule_have_its_unit():
-    counts = {"packets": 1200, "hits": 4}
+    counts = {"packets": 1200, "hits": 4, "bytes": 0, "errors": 0}
     text = shown(rules={"slow": counts, "votes": counts}, message_rules=["votes"])
     assert "slow: matched 1,200 packets, acted on 4 of them" in text
     assert "votes: matched 1,200 messages, acted on 4 of them" in text
@@ -136,7 +137,7 @@ def test_repeated_signals_share_a_line_and_leave_room_for_a_later_kill():
 
 def test_a_rule_that_was_in_force_for_a_time_stands_among_the_faults_with_its_terms():
     window = {"name": "r1", "rule": "n1->n2 drop", "start_ns": 3 * 10**9, "stop_ns": 5 * 10**9, "hits": 9, "links": []}
-    rows = [{**row, "leader_terms": [2, 7]} for row in rule_windows({"rule_windows": [window]})]
+    rows = [{**row, "leader_terms": [2, 7]} for row in rule_windows(make_counters({"rule_windows": [window]}))]
     text = shown({**RESULTS, "began_ns": 10**9, "rule_windows": rows}, rule_windows=[window])
     assert "2.0s  rule r1: n1->n2 drop (acted on 9) for 2.0 s; term 2 → 7" in text
 

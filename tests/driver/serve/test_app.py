@@ -17,6 +17,7 @@ from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.setup.errors import InputError
 from tests.monitor.raft.wire import message
 from tests.support.command_line import command_line
+from tests.support.counters import complete_counters
 
 TOKEN = "a-token-of-some-length"
 HOSTILE = '<script>document.title="executed"</script>"\'&'
@@ -140,7 +141,10 @@ def test_the_list_has_the_users_rules_and_the_reason_of_a_failure(store: Path, v
     run = made(store, "one")
     run.save(RESULTS, {"valid": verdict, "checkers": {"register": Result(verdict, "register", "<why>").as_json()}})
     windows = [{"name": "r1", "rule": "MsgVote drop"}, {"name": "wan", "rule": "all delay 9ms"}]
-    run.save("monitor.json", {"rules": {"r1": {}, "wan": {}}, "rule_windows": windows, "rule_owners": {"wan": "setup"}})
+    run.save(
+        "monitor.json",
+        complete_counters({"rules": {"r1": {}, "wan": {}}, "rule_windows": windows, "rule_owners": {"wan": "setup"}}),
+    )
     listed = client(store).get("/").text
     assert ("history: &lt;why&gt;" in listed) == (verdict is not Valid.YES)
     assert "MsgVote drop" in listed

@@ -7,6 +7,7 @@ import subprocess
 import orjson
 import pytest
 
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.setup.util.waiting import eventually
 from tests.support.browsing import browser, serious
@@ -166,5 +167,5 @@ def test_failovers_by_keyboard_and_mouse_end_in_a_report_that_names_them(live):
     causes = [cause for each in incidents for cause in each["causes"]]
     assert f"rule kill-{killed}" in causes
     assert any(cause.startswith("rule cut-") for cause in causes)
-    (kill,) = live.folder.counters()["node_acts"]
-    assert kill["packet_ns"] == kill["done_ns"]
+    (kill,) = Recording(live.folder).counters.node_acts
+    assert kill.packet_ns == kill.done_ns

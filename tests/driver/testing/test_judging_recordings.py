@@ -106,7 +106,7 @@ def test_a_failed_assertion_stands_beside_a_gap(run):
 )
 def test_different_stores_are_expected_only_if_the_tests_own_rule_changed_data(run, rule, counts, verdict):
     run.edit("stores.jsonl", change_a_hash)
-    run.edit("monitor.json", lambda monitor: monitor["rules"].update({rule: counts}))
+    run.edit("monitor.json", lambda monitor: monitor["rules"].update({rule: {"errors": 0, "bytes": 0, **counts}}))
     assert judge(run, given_rules={"given"}) is verdict
 
 

@@ -22,6 +22,7 @@ from raftmon.monitor.rules.verdict import ACCEPT
 from raftmon.monitor.splice.segments import OutgoingSegment, build, parse
 from raftmon.setup.topology import Link
 from tests.monitor.splice.model import template
+from tests.support.counters import make_counters
 
 MS = 1_000_000
 START_NS = 1000 * MS
@@ -217,7 +218,7 @@ class Network:
 
     @property
     def reach(self):
-        return reach_of({"messages": self.messages.stats()})
+        return reach_of(make_counters({"messages": self.messages.stats()}))
 
 
 def transmit(sender, receiver, *segments):

@@ -8,12 +8,13 @@ from raftmon.monitor.message_rules.reach import Reach, describe_unread_packets, 
 from raftmon.setup.topology import Link
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import append_entries, chunk, entry, frame, full, put, raftpb
+from tests.support.counters import make_counters
 
 LINK = Link("n1", "n2")
 
 
 def reached(bench: Bench) -> Reach:
-    return reach_of({"messages": bench.stage.stats()}, [LINK])
+    return reach_of(make_counters({"messages": bench.stage.stats()}), [LINK])
 
 
 def test_all_that_is_read_is_counted_and_nothing_else() -> None:
@@ -22,7 +23,7 @@ def test_all_that_is_read_is_counted_and_nothing_else() -> None:
     bench.send(chunk(b"\0"))
     bench.send(chunk(append_entries([entry(2, 11, put(b"k", b"v"))], 10)))
     assert reached(bench) == Reach(read=2)
-    assert what_rules_missed({"messages": bench.stage.stats()}) == []
+    assert what_rules_missed(make_counters({"messages": bench.stage.stats()})) == []
 
 
 def test_messages_in_a_form_that_is_not_known_pass_and_are_told() -> None:
@@ -35,7 +36,7 @@ def test_messages_in_a_form_that_is_not_known_pass_and_are_told() -> None:
     found = reached(bench)
     assert (found.read, found.unread, found.foreign_bytes) == (2, 3, 0)
     assert found.short
-    (sentence,) = what_rules_missed({"messages": bench.stage.stats()})
+    (sentence,) = what_rules_missed(make_counters({"messages": bench.stage.stats()}))
     assert sentence.startswith("message rules missed some traffic: 3 packets (")
 
 
@@ -47,21 +48,21 @@ def test_a_connection_that_is_never_understood_is_told_as_such() -> None:
         bench.send(b"\x17\x03\x03" + bytes(range(1, 200)))
     found = reached(bench)
     assert (found.read, found.unread, found.foreign_bytes) == (0, 0, 20 * 202)
-    (sentence,) = what_rules_missed({"messages": bench.stage.stats()})
+    (sentence,) = what_rules_missed(make_counters({"messages": bench.stage.stats()}))
     assert sentence == "message rules missed some traffic: 0 messages read in 4.04 kB between nodes"
 
 
 def test_messages_that_did_not_arrive_are_told() -> None:
     counters = {"messages": {"undeliverable": 1, "failed": 1, "errors": ["n1: Connection refused"]}}
-    assert what_rules_missed(counters) == [
+    assert what_rules_missed(make_counters(counters)) == [
         "2 messages that rules delayed, held, repeated or forged did not arrive (n1: Connection refused)"
     ]
-    assert what_rules_missed({}) == []
+    assert what_rules_missed(make_counters()) == []
 
 
 @pytest.mark.parametrize("counter", ["undeliverable", "failed"])
 def test_a_single_message_that_did_not_arrive_is_reported_without_a_reason(counter):
-    assert what_rules_missed({"messages": {counter: 1}}) == [
+    assert what_rules_missed(make_counters({"messages": {counter: 1}})) == [
         "one message that rules delayed, held, repeated or forged did not arrive"
     ]
 
@@ -91,5 +92,5 @@ def test_unread_bytes_are_shown_in_a_fitting_unit(size, text):
 def test_counters_are_summed_over_the_chosen_links_and_compared_with_earlier_ones():
     counters = {"messages": {"links": {"n1->n2": {"read": 3}, "n2->n1": {"read": 4, "unread": 1}}}}
 
-    assert reach_of(counters, [LINK]) == Reach(read=3)
-    assert reach_of(counters).since(Reach(read=2)) == Reach(read=5, unread=1)
+    assert reach_of(make_counters(counters), [LINK]) == Reach(read=3)
+    assert reach_of(make_counters(counters)).since(Reach(read=2)) == Reach(read=5, unread=1)

@@ -12,6 +12,7 @@ from raftmon.systems import raft_by_names
 from tests.monitor.message_rules.relay import Relay
 from tests.monitor.raft.codecs.test_by_names import VOTE, post
 from tests.monitor.raft.wire import STREAM_ANSWER, chunk, frame, raftpb, stream_request
+from tests.support.counters import make_counters
 
 PATIENCE_S = 30
 HASHICORP_VOTE = b"\x01\x82\xa4Term\x03\xacLastLogIndex\x01"
@@ -121,4 +122,4 @@ def test_a_stream_that_cannot_be_edited_passes_and_counts_as_unread(network, ope
     transmit(server, caller, response)
     transmit(server, caller, chunk(bytes(2000)))
     transmit(caller, server, chunk(b"more"))
-    assert reach_of(network.relay.counters()).blind
+    assert reach_of(make_counters(network.relay.counters())).blind

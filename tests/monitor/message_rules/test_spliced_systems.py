@@ -18,6 +18,7 @@ from raftmon.monitor.message_rules.reach import what_rules_missed
 from tests.adapters.hashicorp.test_codec import append, heartbeat, vote
 from tests.adapters.ovsdb.test_codec_order import call
 from tests.monitor.message_rules.test_spliced import Bench
+from tests.support.counters import make_counters
 
 
 @pytest.mark.parametrize("own", [b"", b"\x01", b"\x02"], ids=["raftkv", "Consul, rqlite", "Nomad"])
@@ -31,7 +32,7 @@ def test_hashicorps_requests_are_lost_one_by_one_whatever_the_connection_begins_
     assert got.startswith(own + b"\x00")
     assert got.endswith(vote(4))
     assert got.count(b"\xa4Term\x00") == 2, "what is lost is refused as stale"
-    assert what_rules_missed({"messages": bench.stage.stats()}) == []
+    assert what_rules_missed(make_counters({"messages": bench.stage.stats()})) == []
 
 
 @pytest.mark.parametrize("order", permutations(("id", "method", "params")))

@@ -24,6 +24,7 @@ from tests.monitor.message_rules.bench import Agent
 from tests.monitor.message_rules.lossy_link import BACK, FORTH, MS, Network, Transfer
 from tests.monitor.raft.wire import STREAM_ANSWER, Wire, append_entries, chunk, entry, frame, put, raftpb
 from tests.monitor.rules.actions.test_changed_packets import slice_segment
+from tests.support.counters import make_counters
 
 SEEDS = given(seed=st.integers(0, 1 << 32))
 FEW = settings(max_examples=6, deadline=None, phases=[Phase.generate])
@@ -347,7 +348,7 @@ def test_segments_beyond_the_bound_are_dropped_and_reported(monkeypatch):
     transfer = connect(system, Network(real_loss=0.2), 1, system.idle_rule).write(system.encode(messages, rng)).run()
 
     assert system.decode(transfer.received) == messages
-    (sentence,) = disturbances({"finished": True, **transfer.engine.count_gaps()})
+    (sentence,) = disturbances(make_counters({"finished": True, **transfer.engine.count_gaps()}))
     assert sentence.startswith("the monitor itself dropped")
 
 

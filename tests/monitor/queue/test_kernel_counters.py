@@ -4,6 +4,7 @@ import time
 from raftmon.monitor.fidelity import describe_starvation
 from raftmon.monitor.queue.loop import QueueCounters
 from tests.monitor.live import until
+from tests.support.counters import make_counters
 
 TABLE = """    0  -4155      0 2 65531     5     6       98  1
     7   2119     12 2 65531     3     4      500  1
@@ -44,7 +45,7 @@ def test_only_a_wait_during_which_the_queue_dropped_packets_is_excused(tmp_path)
         began_ns = time.monotonic_ns()
         table.write_text(text)
         counters.read()
-        return describe_starvation(counters.as_dict(), began_ns, time.monotonic_ns())
+        return describe_starvation(make_counters(counters.as_dict()), began_ns, time.monotonic_ns())
 
     assert describe_wait(TABLE) == ""
     assert "queue was full, and dropped 12 packets" in describe_wait(TABLE.replace("  4  ", "  9  "))

@@ -3,6 +3,7 @@
 import time
 
 import pytest
+from msgspec import to_builtins
 
 from raftmon.driver.analysis.results.rule_outcomes import describe_idle_rules
 from raftmon.driver.testing.run_warnings import RunWarnings
@@ -16,6 +17,7 @@ from raftmon.monitor.rules.rule import Rule, RuleSet
 from raftmon.setup.topology import Link, Topology
 from tests.monitor.queue.bench import PEER, Packet
 from tests.monitor.queue.simulated_loop import MS, SimulatedLoop
+from tests.support.counters import make_counters
 
 SECOND = 1000 * MS
 BUSY_LINK, QUIET_LINK = Link("n1", "n2"), Link("n2", "n3")
@@ -46,11 +48,11 @@ def measure(*rules, seconds=3, cpu=0.0, handling=None, starved=0.0, code=0.0, wa
             engine.tallies["slow"].packets = int(code * now_ns) // (2 * MS)
         if now_ns % SECOND == 0:
             meter.end_period(int((handling or cpu) * now_ns), {BUSY_LINK: now_ns // MS, QUIET_LINK: now_ns // SECOND})
-    return {"finished": True, "load": meter.as_dict(), "rules": engine.stats(), "rule_owners": {}}
+    return {"finished": True, "load": to_builtins(meter.summarize()), "rules": engine.stats(), "rule_owners": {}}
 
 
 def describe(counters):
-    (disturbance,) = find_disturbances(counters)
+    (disturbance,) = find_disturbances(make_counters(counters))
     assert disturbance.spoils is Spoils.TIMES
     return disturbance.sentence
 
@@ -65,7 +67,7 @@ def describe(counters):
     ],
 )
 def test_an_ordinary_load_is_no_disturbance(shares):
-    assert find_disturbances(measure("loss 1%", **shares)) == []
+    assert find_disturbances(make_counters(measure("loss 1%", **shares))) == []
 
 
 @pytest.mark.parametrize(
@@ -84,8 +86,8 @@ def test_the_bottleneck_is_the_longest_series_of_busy_seconds(busy_seconds, peri
         busy_ns += SECOND if second in busy_seconds else 0
         meter.end_period(busy_ns, {BUSY_LINK: second})
 
-    bottleneck = meter.as_dict().get("bottleneck")
-    assert (bottleneck and (bottleneck["first_ns"] / SECOND, bottleneck["last_ns"] / SECOND)) == period_s
+    bottleneck = meter.summarize().bottleneck
+    assert (bottleneck and (bottleneck.first_ns / SECOND, bottleneck.last_ns / SECOND)) == period_s
 
 
 def test_code_that_sleeps_is_named_with_its_time():
@@ -126,20 +128,20 @@ def test_a_loop_without_a_cpu_blames_the_machine():
 )
 def test_no_effect_is_said_only_of_a_rule_that_cost_nothing(cpu, absorbed, words):
     counters = measure("MsgApp key = absent drop", cpu=cpu) | {"absorbed": absorbed, "message_rules": ["r1"]}
-    assert words in describe_idle_rules(counters)["r1"]
+    assert words in describe_idle_rules(make_counters(counters))["r1"]
 
 
 def test_a_rule_for_which_segments_waited_may_have_had_an_effect():
     counters = measure("MsgApp value = absent drop", cpu=0.02) | {"messages": {"gathered": 7}, "message_rules": ["r1"]}
-    assert "may have delayed messages" in describe_idle_rules(counters)["r1"]
+    assert "may have delayed messages" in describe_idle_rules(make_counters(counters))["r1"]
 
 
 def test_a_test_is_warned_of_an_idle_rule_once_although_the_load_changes():
     warnings = RunWarnings()
-    warnings.check_rules(measure("loss 1%", cpu=0.02), (), is_final=True)
+    warnings.check_rules(make_counters(measure("loss 1%", cpu=0.02)), (), is_final=True)
     at_end = measure("loss 1%", cpu=0.4)
-    warnings.check_rules(at_end, (), is_final=True)
-    warnings.add_missing(describe_idle_rules(at_end).values())
+    warnings.check_rules(make_counters(at_end), (), is_final=True)
+    warnings.add_missing(describe_idle_rules(make_counters(at_end)).values())
     assert len(warnings.take()) == 1
 
 
@@ -148,7 +150,7 @@ def test_cluster_on_is_advised_for_an_idle_rule_only_if_its_client_had_no_packet
     line = 'n1->c1 rewrite "absent" to "other!"'
     warnings = RunWarnings()
     warnings.watch_rule("r1", line)
-    warnings.check_rules(measure(line) | {"links": {"n1->c1": packets}}, Topology.star(1), is_final=True)
+    warnings.check_rules(make_counters(measure(line) | {"links": {"n1->c1": packets}}), Topology.star(1), is_final=True)
     assert ["cluster.on" in notice.advice for notice in warnings.take()] == [is_advised]
 
 
@@ -171,7 +173,7 @@ def test_a_marker_waits_as_long_as_the_packet_before_it_and_is_no_packet():
 
     simulation.run(stop_ms=300)
 
-    assert meter.as_dict()["wait_ms"]["max"] == 100
+    assert meter.summarize().wait_ms.max == 100
     assert (simulation.counters.packets, simulation.counters.malformed) == (51, 0)
 
 
@@ -188,4 +190,7 @@ def test_a_marker_waits_as_long_as_the_packet_before_it_and_is_no_packet():
 )
 def test_a_monitor_is_starved_only_while_packets_wait_and_it_does_not_work(shares, wait_s, is_starved):
     began_s, ended_s = wait_s
-    assert bool(describe_starvation(measure(SLOW, **shares), began_s * SECOND, ended_s * SECOND)) == is_starved
+    assert (
+        bool(describe_starvation(make_counters(measure(SLOW, **shares)), began_s * SECOND, ended_s * SECOND))
+        == is_starved
+    )

@@ -11,6 +11,7 @@ from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
 from raftmon.driver.analysis.verdict.experiment import collect_warnings
 from raftmon.setup.util.events import ScriptRejected
 from tests.monitor.live import Live, echo, exchange, until
+from tests.support.counters import make_counters
 
 pytestmark = pytest.mark.net
 
@@ -43,7 +44,7 @@ def test_a_saved_file_is_in_force_without_losing_a_byte(tmp_path: Path) -> None:
         live.client.heal()
         assert exchange(dialled, b"red blue") == b"red BLUE"
         counters = live.finish()
-        warning = collect_warnings((), counters)[-1]
+        warning = collect_warnings((), make_counters(counters))[-1]
         assert warning.startswith(
             "an edit of swap.py could not be loaded, so its previous version stayed in force: Syn"
         )
@@ -88,5 +89,5 @@ def test_failures_of_a_task_and_of_a_hook_reach_the_results(tmp_path: Path) -> N
         live.connect()
         counters = live.finish()
     assert counters["rules"]["broken"]["first_error"].startswith("task 'job': ValueError")
-    _, of_hook = find_rule_shortfalls(counters)
+    _, of_hook = find_rule_shortfalls(make_counters(counters))
     assert of_hook.sentence == "rule broken raised in done(): ValueError: \\ud800 (broken.py:2)"

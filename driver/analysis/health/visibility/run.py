@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from raftmon.driver.analysis.account.reading import list_freezes
 from raftmon.driver.analysis.faults import ActedFault, read_faults
 from raftmon.driver.analysis.results.outages import recall_incidents
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.recording import Recording
-from raftmon.monitor.bottleneck import BottleneckWords, describe_bottleneck, get_bottleneck
+from raftmon.monitor.bottleneck import BottleneckWords, describe_bottleneck
+from raftmon.monitor.stored_counters import Counters, parse_counters
 from raftmon.setup.util.run_log import RunLog
 
 
@@ -45,10 +46,10 @@ def read_run(recording: Recording) -> RunRecords:
     folder = recording.folder
     results = folder.results()
     incidents = recall_incidents(recording, results)
-    counters: Mapping[str, Any] = results.get("monitor") or {}
-    stall_s = (counters.get("stalls_ms") or {}).get("monitor", 0) / 1e3
-    packet_s = (counters.get("own_time_us") or {}).get("max", 0) / 1e6
-    wait_s = counters["load"]["wait_ms"]["max"] / 1e3 if "load" in counters else 0
+    counters = parse_counters(results.get("monitor") or {})
+    stall_s = counters.stalls_ms.get("monitor", 0) / 1e3
+    packet_s = counters.own_time_us.max / 1e6
+    wait_s = counters.load.wait_ms.max / 1e3 if counters.load else 0
     log = recording.log
     return RunRecords(
         log=log,
@@ -62,13 +63,13 @@ def read_run(recording: Recording) -> RunRecords:
     )
 
 
-def _read_overload(counters: Mapping[str, Any]) -> Overload | None:
-    bottleneck = get_bottleneck(counters)
+def _read_overload(counters: Counters) -> Overload | None:
+    bottleneck = counters.bottleneck
     if bottleneck is None:
         return None
     return Overload(
-        start_ns=bottleneck["first_ns"],
-        stop_ns=bottleneck["last_ns"],
-        longest_wait_s=bottleneck["wait_ms"]["max"] / 1e3,
-        words=describe_bottleneck(bottleneck, counters.get("rule_owners") or {}),
+        start_ns=bottleneck.first_ns,
+        stop_ns=bottleneck.last_ns,
+        longest_wait_s=bottleneck.wait_ms.max / 1e3,
+        words=describe_bottleneck(bottleneck, counters.rule_owners),
     )

@@ -10,6 +10,7 @@ from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data
 from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.observed_cluster import ObservedCluster
+from raftmon.monitor.control.client import read_counters
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.voters import ADD_VOTER, REMOVE
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -32,7 +33,7 @@ def _is_damaged(cluster: TestCluster) -> bool:
     records = [*cluster.activity.faults, *(inner.damages if isinstance(inner, ObservedCluster) else ())]
     if exceeds_promises([record.to_json() for record in records], len(cluster.nodes), hooks(inner.adapter).survives):
         return True
-    return inner.monitor is not None and bool(describe_changed_data(inner.monitor.stats()))
+    return inner.monitor is not None and bool(describe_changed_data(read_counters(inner.monitor)))
 
 
 def _have_members_changed(cluster: TestCluster) -> bool:

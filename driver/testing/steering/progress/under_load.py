@@ -16,6 +16,7 @@ from raftmon.driver.testing.steering.messages import MessageLog
 from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
 from raftmon.driver.testing.steering.progress.replication import find_reign
 from raftmon.driver.testing.steering.progress.watch import ProgressWatch
+from raftmon.monitor.control.client import read_counters
 from raftmon.setup.topology import Link
 from raftmon.setup.util.events import FaultStarted, NodePaused, RulesChanged, RulesPaused
 
@@ -115,7 +116,7 @@ class LoadProgress:
         if not is_cluster_intact(self._cluster):
             return ()
         if inner.monitor is not None:
-            counters = inner.monitor.stats()
+            counters = read_counters(inner.monitor)
             if any(is_user_rule(counters, rule["name"]) for rule in inner.monitor.rules()):
                 return ()
         nodes = self._cluster.nodes

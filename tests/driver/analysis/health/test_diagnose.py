@@ -315,7 +315,7 @@ def test_no_link_is_blamed_for_what_the_wait_for_the_monitor_explains(is_attache
     folder = RunFolder.create(tmp_path, "run")
     (folder.path / "packets.pcapng").write_bytes(find_capture("slow-to").read_bytes())
     decode_capture(folder.path / "packets.pcapng", folder.path / "messages.sqlite", NAMES)
-    load = {"wait_ms": {"p50": wait_ms, "max": wait_ms}, "busy": 0.9}
+    load = {"wait_ms": {"p50": wait_ms, "max": wait_ms}, "busy": 0.9, "busy_most": 0.9}
     rules = [{"name": "mine", "work": "code", "call_ms": 2}]
     load["bottleneck"] = {**load, "seconds": 9, "first_ns": 0, "last_ns": last_ns, "starved": 0, "rules": rules}
     folder.save("config.json", {"config": {"workload": "register"}})

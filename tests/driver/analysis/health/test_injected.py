@@ -5,6 +5,7 @@ from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.explanation.attribution import select_injections
 from raftmon.driver.analysis.health.words.findings import quote_injections
 from raftmon.setup.util.run_log import RunLog
+from tests.support.counters import make_counters
 
 MS = 1_000_000
 UNKNOWN = ActedFault("rule mine", 100, None, "")
@@ -38,7 +39,7 @@ def read_rules(count):
     """Return the injections of a run in which so many rules acted."""
     window = {"rule": "n1->n2 and MsgApp drop", "start_ns": 1, "stop_ns": 2, "hits": 3, "links": []}
     windows = [{**window, "name": f"r{number + 1}"} for number in range(count)]
-    return list_faults({}, RunLog([]), {"rule_windows": windows})
+    return list_faults({}, RunLog([]), make_counters({"rule_windows": windows}))
 
 
 def test_a_few_rules_are_quoted_once():

@@ -145,7 +145,7 @@ def test_a_file_that_is_absent_or_torn_leaves_only_its_part_out(tmp_path, absent
     assert text.endswith("</html>\n")
     assert ("there are no results" in text) == (absent == "results.json")
     assert ("there is no config.json" in text) == (absent == "config.json")
-    assert ("there is no monitor.json" in text) == (absent == "monitor.json")
+    assert (("monitor.json is damaged" if torn else "there is no monitor.json") in text) == (absent == "monitor.json")
     assert ("<td>MsgApp</td>" in text) == (absent != "messages.sqlite")
 
 

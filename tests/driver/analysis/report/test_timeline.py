@@ -14,6 +14,7 @@ from raftmon.monitor.raft.database.store import MessageStore
 from tests.driver.analysis.report.failover import record_failover, unpack_column
 from tests.driver.analysis.report.test_report import MS, whole_run
 from tests.monitor.raft.wire import message, put
+from tests.support.counters import make_counters
 from tests.support.run_logs import parse_log
 
 LOG_INDEX = 9  # the column of an operation's row
@@ -151,7 +152,7 @@ def test_a_rule_that_was_in_force_for_a_time_is_on_the_axis_as_a_fault(tmp_path)
     found = build_story_with(tmp_path, {})["faults"][0]
     assert (found["name"], found["did"]) == ("rule cut-1", "rule cut-1: n1->n2 drop (acted on 7)")
     (tmp_path / "monitor.json").write_text('{"rule_windows": [1]}')
-    with pytest.warns(RuntimeWarning, match="left out the rules"):
+    with pytest.warns(RuntimeWarning, match=r"left out \$.rule_windows\[0\] of monitor.json"):
         assert all(not one["name"].startswith("rule") for one in build_story(Recording.open(tmp_path))["faults"])
 
 
@@ -181,5 +182,5 @@ def test_a_fault_that_comes_twice_is_shown_twice() -> None:
         {"event": f"fault {what}", "fault": "kill-leader", "time_ns": at * 1000 * MS, "sentence": "killed n1"}
         for what, at in (("started", 1), ("healed", 2), ("started", 5), ("healed", 6))
     ]
-    faults = list_faults({}, parse_log(events), {})
+    faults = list_faults({}, parse_log(events), make_counters())
     assert [(one.start_ns / 1e9, one.stop_ns / 1e9) for one in faults] == [(1.0, 2.0), (5.0, 6.0)]

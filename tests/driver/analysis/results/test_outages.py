@@ -15,10 +15,12 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation, Outcome
 from raftmon.driver.histories.outages import read_requests
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
+from raftmon.driver.storage.older_runs.counters import upgrade_counters
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import ClientsStalled, NodeStarted, NodeStopped, RuleSignalled
 from raftmon.setup.util.run_log import RunLog
+from tests.support.counters import make_counters
 
 MS = 1_000_000
 FACTS = RunFacts(began_ns=0, ended_ns=9000 * MS)
@@ -189,7 +191,7 @@ def test_faults_steps_and_rules_are_one_list_and_begin_with_their_first_act():
         "stop_ns": 41,
     }
     hits = {"name": "mine", "rule": None, "first_ns": 80, "last_ns": 90, "hits": 2}
-    faults = list_faults({"faults": [stop]}, log, {"rule_hits": [hits]})
+    faults = list_faults({"faults": [stop]}, log, make_counters(upgrade_counters({"rule_hits": [hits]})))
     assert [each[:3] for each in faults] == [
         ("stop-leader", 10, 41),
         ("stop-n3", 50, None),

@@ -7,6 +7,7 @@ from pathlib import Path
 from raftmon.driver.analysis.results.results import FinalReads, LeaderAt, Results, RunFacts
 from raftmon.driver.analysis.verdict.outcome_of_test import add_test
 from raftmon.driver.checkers.base import Result, Valid
+from raftmon.monitor.stored_counters import Counters
 
 FACTS = RunFacts(
     began_ns=5,
@@ -27,7 +28,7 @@ WHOLE = Results(
     checkers={"register": Result(Valid.NO, "register", "invalid: x").as_json()},
     operations={"read": {"ok": 3}},
     outages=[{"start_s": 1.0, "ms": 600.0}],
-    monitor={"packets": 7},
+    monitor=Counters(packets=7),
     config={"system": "etcd"},
 )
 FAILED = Results(Valid.UNKNOWN, FACTS, error="the monitor died")
@@ -48,7 +49,7 @@ def test_leaders_and_last_reads_are_objects():
 
 def test_results_of_an_older_version_have_defaults():
     found = Results.from_json({"valid": "valid"})
-    assert (found.valid, found.facts, found.monitor) == (Valid.YES, RunFacts(), None)
+    assert (found.valid, found.facts, found.monitor) == (Valid.YES, RunFacts(), Counters())
     assert Results.from_json({}).valid is Valid.UNKNOWN
 
 

@@ -17,6 +17,7 @@ from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.monitor.fidelity import disturbances
 from tests.driver.analysis.results.test_conclusions import HEALTHY, measure
 from tests.driver.analysis.results.test_outages import tell
+from tests.support.counters import complete_counters, make_counters
 
 S = 10**9
 ROW = {"ok": 900, "fail": 90, "info": 3, "latency_ms": {"p50": 2.0, "p99": 9.0, "max": 40.0}}
@@ -126,7 +127,7 @@ def test_a_refused_compare_and_set_is_no_failure():
 
 
 def test_an_unknown_verdict_and_an_idle_rule_name_the_troubleshooting_page():
-    idle = {**VALID["monitor"], "rules": {"mine": {"packets": 0, "hits": 0}}}
+    idle = {**VALID["monitor"], "rules": {"mine": {"packets": 0, "hits": 0, "bytes": 0, "errors": 0}}}
     assert "docs/troubleshooting.md" in shown({**VALID, "valid": "unknown"})
     assert "docs/troubleshooting.md" in shown({**VALID, "monitor": idle})
     assert "docs/troubleshooting.md" not in shown(VALID)
@@ -234,7 +235,9 @@ def test_a_slow_monitor_has_one_line_and_a_lost_one_too():
 )
 def test_a_disturbance_says_how_far_it_reaches(worst_ms, others, text):
     monitor = {**VALID["monitor"], "hold_lateness_ms": {"p99": 34.6, "max": worst_ms}}
-    assert text in shown({**VALID, "monitor": monitor, "disturbed": disturbances(monitor) + others}, width=200)
+    assert text in shown(
+        {**VALID, "monitor": monitor, "disturbed": disturbances(make_counters(monitor)) + others}, width=200
+    )
 
 
 def test_two_leaders_are_told_and_terms_of_two_groups_are_not_one():
@@ -268,22 +271,22 @@ def counters(size=436_000, **messages):
     ],
 )
 def test_silence_on_the_wire_is_said(found, system, words):
-    (said,) = describe_undecoded_traffic(found, {"system": system})
+    (said,) = describe_undecoded_traffic(make_counters(found), {"system": system})
     assert words in said
 
 
 def test_nothing_is_said_where_all_was_read_or_nothing_passed():
-    assert describe_undecoded_traffic(counters(messages=900), {"system": "etcd"}) == []
-    assert describe_undecoded_traffic(counters(size=0), {"system": "x.py"}) == []
-    assert describe_undecoded_traffic(None, {"system": "etcd"}) == []
+    assert describe_undecoded_traffic(make_counters(counters(messages=900)), {"system": "etcd"}) == []
+    assert describe_undecoded_traffic(make_counters(counters(size=0)), {"system": "x.py"}) == []
+    assert describe_undecoded_traffic(make_counters(), {"system": "etcd"}) == []
 
 
 def test_a_rule_of_a_part_of_the_run_is_told_once_and_among_the_faults():
     window = {"name": "r", "rule": "n1->* drop", "start_ns": 1 * S, "stop_ns": 2 * S, "hits": 9, "links": []}
     rules = {"r": {"packets": 9, "hits": 9}, "other": {"packets": 4, "hits": 4}}
     rules["mine"] = {"packets": 7, "hits": 2, "scripted": True}
-    monitor = {"rules": rules, "rule_windows": [window]}
-    text = shown({**VALID, "rule_windows": rule_windows(monitor), "monitor": monitor})
+    monitor = complete_counters({"rules": rules, "rule_windows": [window]})
+    text = shown({**VALID, "rule_windows": rule_windows(make_counters(monitor)), "monitor": monitor})
     assert text.index("rule r: n1->* drop (acted on 9)") < text.index("cut n1<->n2")  # in the order of time
     assert "r: matched 9" not in text
     assert "other: matched 4, acted on 4" in text

@@ -9,6 +9,7 @@ from raftmon.driver.analysis.verdict.final_reads import describe_partial_reads, 
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
+from tests.support.counters import make_counters
 
 MS = 1_000_000
 HEALED = [{"did": "cut the power of all nodes", "stop_ns": 50 * MS}]
@@ -20,7 +21,7 @@ def read(process, at_ms, outcome=Outcome.OK, node="n1"):
 
 
 def judged(final, operations=(), faults=HEALED, **facts):
-    return last_reads_result(History(list(operations)), RunFacts(final_reads=final, **facts), faults)
+    return last_reads_result(History(list(operations)), RunFacts(final_reads=final, **facts), faults, make_counters())
 
 
 def test_a_cluster_that_never_came_back_is_unknown_with_the_first_error():
@@ -36,7 +37,10 @@ def test_a_rule_that_was_in_force_to_the_end_is_named_where_no_node_answered():
     over = {**window, "name": "r2", "stop_ns": 20 * MS}
     final = FinalReads(5, 0, 5, {"n1": 0}, "no leader")
     (result,) = last_reads_result(
-        History([]), RunFacts(final_reads=final, ended_ns=90 * MS), HEALED, {"rule_windows": [window, over]}
+        History([]),
+        RunFacts(final_reads=final, ended_ns=90 * MS),
+        HEALED,
+        make_counters({"rule_windows": [window, over]}),
     )
     assert "earlier, for example with @0s..8s (rule r1: MsgVote drop (acted on 7)); else see why" in result.sentence
 

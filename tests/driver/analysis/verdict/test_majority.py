@@ -5,6 +5,7 @@ import pytest
 from raftmon.driver.analysis.verdict.majority import find_isolations, majority_result
 from raftmon.driver.checkers.base import Valid
 from tests.driver.checkers.making import FAIL, INFO, history, op
+from tests.support.counters import make_counters
 from tests.support.run_logs import parse_log
 
 S = 1_000_000_000
@@ -33,7 +34,7 @@ LEADS = (says(0),)
 def judged(*operations, windows=CUT, events=LEADS, needs=True, **options):
     plan = {"nodes": dict.fromkeys(NODES), "needs_majority": needs, "began_ns": 0}
     monitor = {"rule_windows": windows}
-    found = majority_result(history(*operations), plan, monitor, parse_log(events), **options)
+    found = majority_result(history(*operations), plan, make_counters(monitor), parse_log(events), **options)
     return (found[0].valid, found[0].sentence) if found else (None, "")
 
 

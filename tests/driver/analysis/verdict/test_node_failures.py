@@ -10,6 +10,7 @@ from raftmon.driver.histories.history import NEVER
 from raftmon.driver.run.faults.registry import fault_kind
 from raftmon.setup.util.events import MemberChanged, NodeKilled, NodePaused, NodeStarted, NodeStopped
 from raftmon.setup.util.run_log import RunLog
+from tests.support.counters import make_counters
 
 S = 1_000_000_000
 NODES = ("n1", "n2", "n3")
@@ -38,7 +39,7 @@ def judged(
     running = [node for node in NODES if node not in dict(ended)] if running is None else running
     facts = RunFacts(began_ns=0, ended_ns=9 * S, health_after=served, faults=list(faults), running=running, **seen)
     plan = {"config": {"start_timeout_s": 60, **config}, "nodes": dict.fromkeys(NODES), "survives": list(survives)}
-    found = recovery_result(facts, plan, monitor, log, tampered, removed_ns)
+    found = recovery_result(facts, plan, make_counters(monitor), log, tampered, removed_ns)
     return (found[0].valid, found[0].sentence) if found else (None, "")
 
 
@@ -116,7 +117,9 @@ def test_a_silence_is_the_systems_once_the_rules_are_lifted(counts, spent, is_bl
     facts = RunFacts(0, 9 * S, health_after=False, final_reads=UNREAD, running=list(NODES), lifted_rules=["r1"])
     plan = {"config": {"rules": ["n1->n2 drop"]}, "nodes": dict.fromkeys(NODES)}
     monitor = {"finished": True, "rules": {"r1": counts}, "rules_spent": spent}
-    assert [result.valid for result in recovery_result(facts, plan, monitor, RunLog())] == [Valid.NO] * is_blamed
+    assert [result.valid for result in recovery_result(facts, plan, make_counters(monitor), RunLog())] == [
+        Valid.NO
+    ] * is_blamed
 
 
 @pytest.mark.parametrize(("exit_code", "valid"), [(-9, Valid.UNKNOWN), (2, Valid.NO)])
@@ -151,7 +154,9 @@ def test_a_silence_that_something_explains_accuses_nobody():
     assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop"]) == (None, "")
     assert judged(served=False, monitor={"finished": True, "copies_lost": 9}) == (None, "")
     assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop @0s..2s"])[0] is Valid.NO
-    assert recovery_result(RunFacts(), {"config": {}, "nodes": {"n1": {}}}, None, RunLog()) == [], "an older run"
+    assert recovery_result(RunFacts(), {"config": {}, "nodes": {"n1": {}}}, make_counters(), RunLog()) == [], (
+        "an older run"
+    )
 
 
 @pytest.mark.parametrize("exit_code", [0, 2, -9, -15])

@@ -23,6 +23,7 @@ from raftmon.monitor.raft.message import Channel, Entry, LoggedOperation
 from raftmon.monitor.raft.violations import Violation, Witness
 from raftmon.monitor.recorder.message_sink import MessageRecord, decode_capture
 from tests.monitor.raft.wire import DATA, message
+from tests.support.counters import make_counters
 
 
 def counters(messages):
@@ -31,15 +32,15 @@ def counters(messages):
 
 @pytest.mark.parametrize("system", ["etcd", "etcd-pre-vote", "etcd-no-pre-vote", "nats", "pysyncobj"])
 def test_no_message_of_a_system_whose_raft_is_read_is_said(system):
-    assert unread_wire(counters(0), system).startswith("0 Raft messages decoded in 1,234 packets")
-    assert unread_wire(counters(7), system) is None
+    assert unread_wire(make_counters(counters(0)), system).startswith("0 Raft messages decoded in 1,234 packets")
+    assert unread_wire(make_counters(counters(7)), system) is None
 
 
 def test_bytes_that_no_codec_read_are_said_of_any_system():
     seen = counters(0)
     seen["recorder"]["sinks"]["messages"] |= {"foreign_bytes": 400_000, "skipped_bytes": 36_000, "hole_bytes": 5}
-    assert unread_wire(seen, "./mine.py").startswith("0 Raft messages read in 436 kB between nodes: ")
-    assert unread_wire(counters(3), "./mine.py") is None
+    assert unread_wire(make_counters(seen), "./mine.py").startswith("0 Raft messages read in 436 kB between nodes: ")
+    assert unread_wire(make_counters(counters(3)), "./mine.py") is None
 
 
 def test_rules_that_were_not_asked_are_said(tmp_path):
@@ -111,10 +112,10 @@ def test_a_codec_that_raised_leaves_no_run_valid(tmp_path):
 
 
 def test_nothing_is_said_where_no_message_was_promised_or_recorded():
-    assert unread_wire(counters(0), "memory") is None
-    assert unread_wire(counters(0), "./mine.py") is None
-    assert unread_wire({"recorder": {"packets": 5, "sinks": {}}}, "nats") is None
-    assert unread_wire(None, "nats") is None
+    assert unread_wire(make_counters(counters(0)), "memory") is None
+    assert unread_wire(make_counters(counters(0)), "./mine.py") is None
+    assert unread_wire(make_counters({"recorder": {"packets": 5, "sinks": {}}}), "nats") is None
+    assert unread_wire(make_counters(), "nats") is None
 
 
 def test_the_box_has_the_sentence(tmp_path):
@@ -198,8 +199,8 @@ def test_a_log_that_cannot_be_compared_is_reported(tmp_path):
 
 
 def test_a_known_transport_without_messages_is_reported():
-    assert unread_wire(counters(0), "mine.toml").startswith("0 Raft messages read in 1,234 packets")
+    assert unread_wire(make_counters(counters(0)), "mine.toml").startswith("0 Raft messages read in 1,234 packets")
 
 
 def test_a_single_node_is_not_suspected_of_another_protocol():
-    assert unread_wire(counters(0), "etcd", nodes=1).startswith("a single node sends no Raft messages")
+    assert unread_wire(make_counters(counters(0)), "etcd", nodes=1).startswith("a single node sends no Raft messages")

@@ -6,6 +6,7 @@ from dataclasses import asdict
 from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError
+from tests.support.counters import complete_counters
 
 
 class FakeMonitor:
@@ -62,7 +63,7 @@ class FakeMonitor:
     def stats(self):
         rules = {name: {**counts, "removed": name not in self.lines} for name, counts in self.counts.items()}
         acts = [asdict(act) for act in self.signals.summarize_acts()]
-        return {"rules": rules, "rule_owners": self.owners, "node_acts": acts, **self.counters}
+        return complete_counters({"rules": rules, "rule_owners": self.owners, "node_acts": acts, **self.counters})
 
     def windows(self):
         return {}

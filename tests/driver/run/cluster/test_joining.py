@@ -102,4 +102,4 @@ def test_rare_heartbeats_count_but_one_burst_does_not(tmp_path, virtual_time):
     system.raft_traits = RaftTraits(election_timeout_s=(1, 5))
 
     assert not has_n3_joined(system, tmp_path, lambda: {"n3->n1": min(int(virtual_time.elapsed_s * 100), 90)})
-    assert has_n3_joined(system, tmp_path, lambda: {"n1->n3": virtual_time.elapsed_s // 4})
+    assert has_n3_joined(system, tmp_path, lambda: {"n1->n3": int(virtual_time.elapsed_s // 4)})

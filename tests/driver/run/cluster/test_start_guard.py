@@ -12,6 +12,7 @@ from raftmon.setup.process.node import NodeStartError
 from raftmon.setup.util.waiting import mark_timeout
 from tests.driver.run.cluster.leaks import LeakWatch
 from tests.driver.run.cluster.simulation import read_events
+from tests.support.counters import complete_counters
 
 RULES = ("mine: n1->n2 drop",)
 ADVICE = "write 'n1->n2 drop @0s..' to act only after the start: "
@@ -134,7 +135,9 @@ def test_a_crash_after_changed_data_names_the_rules_file_and_how_to_postpone_it(
     assert cluster.alive() == ["n1", "n2"]
 
     def change_data():
-        counters = simulation.monitor.stats() | {"rules": {"liar.Follower": {"hits": 1, "changed": 1}}}
+        counters = complete_counters(
+            simulation.monitor.stats() | {"rules": {"liar.Follower": {"hits": 1, "changed": 1}}}
+        )
         monkeypatch.setattr(simulation.monitor, "stats", lambda: counters)
 
     with pytest.raises(NotFormed, match=r"^write 'liar.py@0s..' to act .* rule liar.Follower .* n3 crashed after"):

@@ -12,6 +12,7 @@ from raftmon.driver.run.cluster.leadership import WIRE, log_statuses
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultWorkers
 from raftmon.setup.util.waiting import eventually
+from tests.support.counters import make_counters
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 
@@ -97,4 +98,4 @@ def test_a_fault_ends_when_the_user_heals_its_rules(cluster, monitor):
 
     assert before_ns < record.stop_ns < after_ns
     assert record.to_heal_event(None).time_ns == record.stop_ns
-    assert "partial-partition ended early" in collect_warnings([record.to_json()], None)[0]
+    assert "partial-partition ended early" in collect_warnings([record.to_json()], make_counters())[0]

@@ -12,6 +12,7 @@ from raftmon.driver.search.debugger.faults import own_time, remove_pauses
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.database.reading import TABLES
+from tests.support.counters import complete_counters
 
 WALL = 1_700_000_000_000_000_000
 PAUSES = [(100, 200), (300, 1300)]
@@ -26,9 +27,9 @@ def test_time_goes_on_where_it_stopped(moment: int, own: int) -> None:
 
 def test_every_file_of_a_run_is_moved(tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_bytes(b'{"time_ns":1400,"value":1400}\n{"time_ns":50}\n')
-    (tmp_path / "monitor.json").write_bytes(
-        orjson.dumps({"rule_windows": [{"from_ns": 250}], "wall_ns": WALL, "node_acts": [{"what": "frozen"}]})
-    )
+    freeze = {"node": "n1", "what": "frozen", "rule": "r1", "packet_ns": 100, "done_ns": 100}
+    counters = complete_counters({"packets": 1400, "rule_windows": [{"start_ns": 250}], "node_acts": [freeze]})
+    (tmp_path / "monitor.json").write_bytes(orjson.dumps(counters))
     writer = PcapngWriter(["n1->n2"], WALL, "test")
     packets = [writer.packet(0, time_ns, b"E" * 21, comment) for time_ns, comment in ((50, ""), (1400, "drop"))]
     (tmp_path / "packets.pcapng").write_bytes(writer.header + b"".join(packets))
@@ -41,7 +42,7 @@ def test_every_file_of_a_run_is_moved(tmp_path: Path) -> None:
     remove_pauses(tmp_path, PAUSES)
     assert (tmp_path / "history.jsonl").read_bytes() == b'{"time_ns":300,"value":1400}\n{"time_ns":50}\n'
     moved = orjson.loads((tmp_path / "monitor.json").read_bytes())
-    assert moved == {"rule_windows": [{"from_ns": 150}], "wall_ns": WALL, "node_acts": []}
+    assert (moved["packets"], moved["rule_windows"][0]["start_ns"], moved["node_acts"]) == (1400, 150, [])
     with sqlite3.connect(tmp_path / "messages.sqlite") as record:
         assert record.execute("SELECT start_ns, end_ns FROM elections").fetchall() == [(150, None)]
         assert record.execute("SELECT time_ns, packet FROM events").fetchall() == [(300, 900)]
