@@ -17,6 +17,7 @@ import numpy as np
 
 from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, FINDINGS_STAND, Result, Valid
 from raftmon.driver.checkers.peers import APART_ADVICE, apart, apart_sentence
+from raftmon.driver.checkers.run_config import read_run_config
 from raftmon.driver.checkers.zones.observations import CAS, FUNCTIONS, READ, WRITE, Observations, observe
 from raftmon.driver.histories.history import (
     MONOTONIC,
@@ -30,6 +31,7 @@ from raftmon.driver.histories.history import (
     is_pair,
 )
 from raftmon.driver.histories.operation import LAST_READS, NEVER
+from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.fidelity import Disturbance, Spoils, count_unrecorded, find_disturbances
 
@@ -43,11 +45,6 @@ ONE_CLUSTER = "the nodes are one cluster"
 
 _LITTLE_SEEN = frozenset((NOT_EMPTY, SUCCEEDED, FIDELITY))
 """Assumptions that prevent a valid verdict if they are broken, but leave an invalid one unchanged."""
-
-CAPTURE_GAP = "capture_gap"
-"""The field of config.json that states why a history made from traffic is incomplete."""
-CLIENTS_CONNECTED = "clients_connected"
-"""The field of config.json that states whether programs without any operation spoke the system's protocol at all."""
 
 _RUN_AGAIN = "run it again"
 _ADVICE = {
@@ -117,20 +114,20 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
         if problems:
             more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""
             yield BrokenAssumption(name, f"{problems[0]}{more}")
-    if gap := history.meta.config.get(CAPTURE_GAP):
-        yield BrokenAssumption(READABLE, str(gap), _RUN_AGAIN)
+    config = read_run_config(history)
+    if config.capture_gap:
+        yield BrokenAssumption(READABLE, config.capture_gap, _RUN_AGAIN)
 
-    config = _run_options(history.meta.config)
     # The user's programs do not promise unique values.
-    if history.meta.folder is not None and config.get("workload") == "register" and not config.get("programs"):
+    if history.meta.folder is not None and config.settings.workload == "register" and not config.settings.programs:
         yield from _check_register_workload(history)
     if history.meta.folder is not None:
-        yield from _check_one_cluster(history.meta.folder, history.meta.config)
+        yield from _check_one_cluster(history.meta.folder, config)
         yield from _check_fidelity(history, history.meta.folder)
 
 
 def _explain_empty_history(history: History) -> BrokenAssumption:
-    were_connected = history.meta.config.get(CLIENTS_CONNECTED)
+    were_connected = read_run_config(history).clients_connected
     if were_connected is None:
         return BrokenAssumption(NOT_EMPTY, "it has no operation")
     if were_connected:
@@ -144,11 +141,6 @@ def _first_error(columns: Columns) -> str | None:
     """Return the error of the earliest operation that has one."""
     errors = (columns.rare[row].get("error") for row in sorted(columns.rare))
     return next(filter(None, errors), None)
-
-
-def _run_options(config: dict[str, Any]) -> dict[str, Any]:
-    inner = config.get("config", config)
-    return inner if isinstance(inner, dict) else {}
 
 
 def _check_register_workload(history: History) -> Iterator[BrokenAssumption]:
@@ -202,10 +194,10 @@ def _check_empty_start(columns: Columns, seen: Observations) -> Iterator[BrokenA
             return
 
 
-def _check_one_cluster(folder: Path, config: dict[str, Any]) -> Iterator[BrokenAssumption]:
+def _check_one_cluster(folder: Path, config: Config) -> Iterator[BrokenAssumption]:
     """Yield a broken assumption if the nodes never exchanged packets, unless the system needs no communication."""
-    nodes = config.get("nodes")
-    if not isinstance(nodes, dict) or len(nodes) < 2 or config.get("peers_talk") is False:
+    nodes = config.nodes
+    if len(nodes) < 2 or config.peers_talk is False:
         return
 
     counters = Recording.open(folder).counters
@@ -223,7 +215,9 @@ def _check_one_cluster(folder: Path, config: dict[str, Any]) -> Iterator[BrokenA
 def _check_fidelity(history: History, folder: Path) -> Iterator[BrokenAssumption]:
     """Yield what made the recording incomplete, according to monitor.json. Slowness alone does not."""
     disturbances = disturbances_of(history, folder)
-    if disturbances is None and _run_options(history.meta.config).get("monitored"):
+    settings = read_run_config(history).settings
+    # A test and a scenario have no planned duration, and check their history while the monitor runs.
+    if disturbances is None and settings.monitored and settings.duration_s:
         why = "there is no monitor.json: the run is still live, or was killed"
         disturbances = [Disturbance(Spoils.RECORD, f"the monitor left no counters behind ({why})", _RUN_AGAIN)]
 

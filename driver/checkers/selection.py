@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from raftmon.driver.checkers.assumptions import Assumptions
 from raftmon.driver.checkers.base import Checker
 from raftmon.driver.checkers.registry import CHECKERS, checker, checker_kind, checker_kinds
+from raftmon.driver.checkers.run_config import read_run_config
 from raftmon.driver.checkers.supported_operations import (
     READ_ONLY,
     Understanding,
@@ -55,7 +56,7 @@ def checkers_for(
     ``trusted``.
     """
     # A system's "promises" replace a workload's usual checker by another one, such as local-reads for register.
-    promised = {} if history is None or level is not None else history.meta.config.get("promises") or {}
+    promised = {} if history is None or level is not None else read_run_config(history).promises
     names = tuple(dict.fromkeys(str(promised.get(name, name)) for name in judges(workload)))
     if history is not None:
         check_code([name for name in names if is_file(name)], history.meta.source, trusted=trusted)

@@ -48,7 +48,8 @@ from raftmon.driver.releases.git import Repository
 from raftmon.driver.run.replay import replayed
 from raftmon.driver.scenarios.loader import LoadedScenario, load_scenario
 from raftmon.driver.search.faults.shrinker import shrink
-from raftmon.driver.storage.run_folder import CONFIG, check_store, find_run
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.run_folder import check_store, find_run
 from raftmon.driver.storage.trust import check_code
 from raftmon.driver.trials.oracle import Oracle
 from raftmon.setup.errors import EXIT_UNKNOWN, InputError, RaftmonError
@@ -200,11 +201,11 @@ def _read_config(arguments: argparse.Namespace) -> BisectConfig:
 def _find_scenario_of_run(arguments: argparse.Namespace) -> str:
     """Return the name or path of the scenario that ``--run`` executed. Any other run is shrunk to a scenario."""
     folder = find_run(arguments.run, arguments.store)
-    scenario = (folder.load(CONFIG) or {}).get("where")
+    scenario = Recording(folder).config.where
     if scenario:
         # A scenario file is code, which a recorded run may name only with --trust.
-        check_code([str(scenario)] if is_file(str(scenario)) else [], folder.path, trusted=arguments.trust)
-        return str(scenario)
+        check_code([scenario] if is_file(scenario) else [], folder.path, trusted=arguments.trust)
+        return scenario
 
     began = folder.path.name[: len("YYYYMMDDTHHMMSS")]
     target = Path(f"shrunk-{folder.path.parent.name}-{began}.py")

@@ -47,7 +47,7 @@ from raftmon.driver.storage.output_kinds import PAGE, refuse_source
 from raftmon.driver.storage.private_data import has_private_history
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
-from raftmon.driver.storage.system_title import read_system
+from raftmon.driver.storage.system_title import format_system_title
 from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
@@ -212,6 +212,8 @@ def _finish_judging(folder: RunFolder, arguments: argparse.Namespace) -> None:
 def _read_history(path: Path, arguments: argparse.Namespace) -> History:
     """Read a history while showing the progress, and give it the initial value of ``--initial``."""
     _finish_judging(RunFolder(path.resolve()), arguments)
+    if path.is_dir():
+        Recording.open(path).check_history_was_shared()
     reading = Reading()
     with progress(f"reading {path.name}", reading.share):
         history = read_history(path, arguments.format, reading, arguments.memory, arguments.read)
@@ -264,7 +266,9 @@ def _check_file(path: Path, arguments: argparse.Namespace, name: str | None = No
     history = _read_history(path, arguments)
     start = time.perf_counter()
     results = _check_history(history, arguments)
-    is_private = arguments.html is not None and has_private_history(RunFolder(path if path.is_dir() else path.parent))
+    is_private = arguments.html is not None and has_private_history(
+        Recording.open(path if path.is_dir() else path.parent)
+    )
     return _report(history, results, time.perf_counter() - start, arguments, name, is_private=is_private)
 
 
@@ -381,7 +385,7 @@ def _print_history_summary(name: str, history: History) -> None:
     processes = len(set(history.columns.process.tolist()))
     print(f"{name}: {len(history):,} operations of {processes:,} processes, read as {history.meta.format}")
     if history.meta.folder is not None:
-        if system := read_system(history.meta.folder):
+        if system := format_system_title(Recording.open(history.meta.folder).config):
             print(f"system: {system}")
         for sentence in describe_interventions(Recording.open(history.meta.folder).counters):
             print(sentence)

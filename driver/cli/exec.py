@@ -15,7 +15,8 @@ from pathlib import Path
 import psutil
 
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.storage.run_folder import CONFIG, MARK, RESULTS, RunFolder, find_run
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.run_folder import MARK, RESULTS, RunFolder, find_run
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.environment import build_environment, set_aside_outside_variables
 from raftmon.setup.process.named_namespaces import NETWORK, ROUTER, UTS
@@ -38,7 +39,7 @@ def main(arguments: argparse.Namespace) -> int:
 
     folder = find_run(arguments.run, arguments.store)
     command = command_on_host(folder, arguments.host, argv)
-    server = ((folder.load(CONFIG) or {}).get("config") or {}).get("server")
+    server = Recording(folder).settings.server
     if server:  # etcdctl lies beside etcd, in the cache
         os.environ["PATH"] = f"{Path(server).parent}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
     set_aside_outside_variables()

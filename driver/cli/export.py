@@ -114,7 +114,7 @@ def _export_pcapng(arguments: argparse.Namespace) -> None:
     with open_recording(arguments) as recording:
         if recording.capture is None:
             raise InputError("there are no packets beside this record: name the capture or a run that recorded packets")
-        is_public_run = recording.has_folder and not is_private(recording.folder)
+        is_public_run = recording.has_folder and not is_private(recording)
         blank = not (arguments.private_data or is_public_run)
         packets, comments = write_commented_capture(
             recording.messages, recording.capture, arguments.pcapng, blank=blank

@@ -6,10 +6,13 @@ import contextlib
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
+import msgspec
+
 from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import RunPlan
+from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.system_title import format_system_title
 from raftmon.setup.binaries.servers import resolve, spec_of
 from raftmon.setup.errors import RaftmonError
@@ -20,7 +23,7 @@ _MOST_FAULTS = 4
 def describe_plan(plan: RunPlan, *, is_interactive: bool = False) -> str:
     """Return a line such as ``etcd 3.5.30, 3 nodes, 20 s; faults: kill-leader``. A prompt has no such plan."""
     config = plan.config
-    parts = [format_system_title(plan.to_json(), _find_release(config))]
+    parts = [format_system_title(msgspec.convert(plan.to_json(), Config), _find_release(config))]
     if plan.topology.nodes:
         parts.append(counted(len(plan.topology.nodes), "node"))
     if is_interactive:

@@ -62,7 +62,6 @@ class Meta:
     lines: int = 0
     ordered_only: bool = False
     initial: Any = None
-    config: dict[str, Any] = field(default_factory=dict)
     initial_known: bool = False
     read_as: str = ""
 

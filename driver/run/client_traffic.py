@@ -13,13 +13,14 @@ from raftmon.driver.analysis.captures.reader import CapturedTraffic, Clock
 from raftmon.driver.analysis.captures.unnamed_keys import check_unnamed_keys
 from raftmon.driver.analysis.captures.verdict import describe_gap, describe_uncertain
 from raftmon.driver.analysis.verdict.wire import CLIENTS_CAPTURE
-from raftmon.driver.checkers.assumptions import CAPTURE_GAP, CLIENTS_CONNECTED
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.writers import write_history
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.config import update_config, update_settings
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import ConnectionWaitRow
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.tcp_table import read_segment
@@ -46,7 +47,7 @@ def capture_clients(folder: RunFolder, topology: Topology) -> Iterator[None]:
     finally:
         sniffer.send_signal(signal.SIGTERM)
         if sniffer.wait(_SNIFFER_S) != 0:
-            folder.save(CONFIG, {**folder.read(CONFIG), CAPTURE_GAP: "packets of the clients were not captured"})
+            update_config(folder, capture_gap="packets of the clients were not captured")
 
 
 def read_connection_waits(folder: RunFolder, topology: Topology, endpoints: Sequence[str]) -> list[ConnectionWaitRow]:
@@ -78,13 +79,11 @@ def write_traffic_history(folder: RunFolder, topology: Topology, say: Callable[[
 
     logs = observed.log_history(path)
     if gap := describe_gap(traffic, history) or _describe_unnamed_key(observed, history):
-        folder.save(CONFIG, {CAPTURE_GAP: gap, **folder.read(CONFIG)})
+        update_config(folder, capture_gap=Recording(folder).config.capture_gap or gap)
     # Clients that only produced and consumed records are checked as the workload "log".
     if not len(history) and len(logs):
         history = logs
-        config = folder.load(CONFIG)
-        config["config"]["workload"] = "log"
-        folder.save(CONFIG, config)
+        update_settings(folder, workload="log")
     if not len(history):
-        folder.save(CONFIG, {**folder.read(CONFIG), CLIENTS_CONNECTED: bool(traffic.servers)})
+        update_config(folder, clients_connected=bool(traffic.servers))
     write_history(history, folder.history, "jsonl")

@@ -33,6 +33,7 @@ from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.progress import progress_line
 from raftmon.driver.storage.private_data import BACKUP_KEY, collect_own_texts, has_user_backup
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import STORES, RunFolder
 from raftmon.driver.workloads.base import Call, Workload, hooks
 from raftmon.setup.errors import RaftmonError
@@ -275,7 +276,7 @@ def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = No
     folder = folder or cluster.folder
     if inspect is not None:
         _add_differing_keys(states, inspect, nodes, timeout_s)
-        if has_user_backup(cluster.folder):
+        if has_user_backup(Recording(cluster.folder)):
             _hide_backup_keys(states, folder)
     _write_states(folder.path / STORES, states, call_ns)
 
@@ -366,7 +367,7 @@ def _hide_backup_keys(states: dict[str, dict[str, Any]], folder: RunFolder) -> N
     (folder.path / _DIFFERING_KEYS).parent.mkdir(exist_ok=True)
     folder.save(_DIFFERING_KEYS, keys_by_node)
 
-    own_keys = collect_own_texts(folder) or ()
+    own_keys = collect_own_texts(Recording(folder)) or ()
     labels: dict[str, str] = {}
     for node, keys in keys_by_node.items():
         shown = states[node]["keys"] = {}

@@ -45,14 +45,12 @@ def replayed(folder: RunFolder, *, trusted: bool, has_own_programs: bool = False
     Raises InputError if it is unreadable or invalid, or if it would execute code without ``trusted``.
     """
     recording = Recording(folder)
-    try:
-        recording.check_config()
-    except InputError as error:
-        raise InputError(f"--replay: {error}") from error
+    if damage := recording.find_config_damage():
+        raise InputError(f"--replay: {folder.path / CONFIG} has a value that no run of raftmon writes: {damage}")
     settings = recording.settings
     if settings.attached:
         raise InputError(f"--replay: raftmon did not start the cluster of {folder.path}: use raftmon monitor again")
-    if repetition := read_repetition(folder):
+    if repetition := read_repetition(recording.config):
         raise InputError(_describe_refusal(folder, repetition))
     if not settings.system:
         raise InputError(f"--replay: {folder.path} has no {CONFIG} that can be read: name the folder of a whole run")

@@ -245,7 +245,16 @@ def render_run_list(runs: Sequence[Mapping[str, Any]], where: str, error: str | 
         outcome = _Outcome(_WITHOUT_RESULTS if run["verdict"] == "none" else "")
         with contextlib.suppress(OSError, RaftmonError), DamageGuard(f"the outcome of {run['path']}"):
             outcome = _read_outcome(path, (path / RESULTS).stat().st_mtime_ns)
-        rows.append((run, run_name(run), time, read_system(path), name_faults(run["fault"] or ""), outcome))
+        rows.append(
+            (
+                run,
+                run_name(run),
+                time,
+                read_system(path),
+                name_faults(run["fault"] or ""),
+                outcome,
+            )
+        )
     return render("serve/web/runs.html", runs=rows, where=where, error=error, total=len(runs))
 
 
@@ -266,6 +275,6 @@ def _read_outcome(path: Path, _modified_ns: int) -> _Outcome:
     rules = (f"rule {name}" if text == name else text for name, text in name_rules(Recording(folder)).items())
     began_ns, ended_ns = results.get("began_ns"), results.get("ended_ns")
     worked_s = math.ceil((ended_ns - began_ns) / 1e9) if began_ns and ended_ns else math.inf
-    name_fault = make_fault_namer(folder)
+    name_fault = make_fault_namer(Recording(folder).config)
     faults = dict.fromkeys(name_fault(fault["name"]) for fault in results.get("faults", ()))
     return _Outcome(reason, list(dict.fromkeys(rules)), worked_s, list(faults))

@@ -7,7 +7,9 @@ import sqlite3
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.storage.run_folder import CONFIG, LIVE, RESULTS, RunFolder, list_runs
+from raftmon.driver.storage.config import StoredSettings
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.run_folder import LIVE, RESULTS, RunFolder, list_runs
 from raftmon.driver.storage.stored_results import ScenarioRow, StoredResults
 from raftmon.monitor.raft.database.where import NameCheck, parse_where
 from raftmon.setup.binaries.servers import spec_of
@@ -138,21 +140,23 @@ def _changed_ns(run: RunFolder) -> int | None:
 
 def _read_row(run: RunFolder) -> dict[str, Any]:
     """Return a run's row. Values of a wrong type become null."""
-    config: dict[str, Any] = {}
-    server = verdict = None
+    settings = StoredSettings()
+    verdict = None
     try:
-        config = run.config
-        server = config.get("server") or run.read(CONFIG).get("server")
+        settings = Recording(run).settings
     except InputError as error:  # a newer raftmon recorded the run
         verdict = _NEWER
         notify_once(str(error))
 
     results = StoredResults() if (run.path / RESULTS).is_symlink() else run.results()
     values = {
-        **{name: config.get(name) for name in ("system", "workload", "seed", "nodes")},
-        "server": spec_of(server) if isinstance(server, str) else None,
-        "fault": config.get("faults"),
-        "duration": config.get("duration_s"),
+        "system": settings.system or None,
+        "workload": settings.workload if settings.system else None,
+        "seed": settings.seed or None,
+        "nodes": settings.nodes or None,
+        "server": spec_of(settings.server) if settings.server else None,
+        "fault": settings.faults or None,
+        "duration": settings.duration_s or None,
         "path": str(run.path),
         "name": run.path.parent.name,
         "time": run.path.name,

@@ -15,7 +15,8 @@ from raftmon.driver.quantities import counted
 from raftmon.driver.storage.log_clock import LogClock, Moment
 from raftmon.driver.storage.log_formats import SECOND_NS, LogLine, parse_line
 from raftmon.driver.storage.older_runs.events import infer_clock_shifts
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder, json_lines
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.run_folder import RunFolder, json_lines
 from raftmon.setup.process.node import MAIN_LOG, START_MARKER
 from raftmon.setup.util.events import ClockShifted, MonitorStarted, NodeDied, NodeStarted
 from raftmon.setup.util.numeric_order import sort_numerically
@@ -58,8 +59,7 @@ class NodeLogs:
         self._log = folder.read_log()
         self._shifts = self._log.select(ClockShifted) or infer_clock_shifts(self._log)
         self._utc_ahead_ns = _measure_utc_ahead_ns(folder)
-        zone_s = folder.read(CONFIG).get("utc_offset_s")
-        self._host_zone_ns = zone_s * SECOND_NS if isinstance(zone_s, int) else 0
+        self._host_zone_ns = (Recording(folder).config.utc_offset_s or 0) * SECOND_NS
 
         times_ns = [event.time_ns for event in self._log.events] or [0]
         end_ns = time.monotonic_ns() if folder.is_held else times_ns[-1]

@@ -9,10 +9,12 @@ from typing import Any
 import msgspec
 import orjson
 
+from raftmon.driver.storage.config import StoredSettings, update_config
 from raftmon.driver.storage.older_runs.config import cut_program_quotes
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, json_lines, json_object, json_objects
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, json_lines, json_objects
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.format_versions import PRIVATE_RUN_FORMAT, check_format
+from raftmon.setup.util.format_versions import check_format
 from raftmon.setup.util.secret_rule import Secret, find_secrets
 from raftmon.setup.util.secret_variables import has_secret, list_secrets, name_program
 
@@ -23,75 +25,69 @@ ARGUMENTS_LEFT_OUT = "arguments_left_out"
 
 _COMMANDS = "private-commands.json"
 _COMMANDS_FORMAT = 1
-_FROM_BACKUP = "from_backup"
-_MONITOR_CONFIG = "monitor-config.json"
-_HAS_SECRET = "has_secret"
-_OF_SERVERS = ("server", "server_flags")
 _FILES_WITH_ARGUMENTS = (CONFIG, "plan.json", RESULTS, "events.jsonl", "applications.jsonl")
 _FILES_OF_PROGRAMS = ("applications.jsonl", "clients.pcapng")
 
 
 def note_user_backup(folder: RunFolder) -> None:
     """Record that the nodes got data from outside the run."""
-    _note(folder, _FROM_BACKUP)
+    if (folder.path / CONFIG).exists():
+        update_config(folder, from_backup=True)
 
 
 def note_secret(folder: RunFolder) -> None:
     """Record that a node or a program got a secret, which the configuration need not show."""
-    _note(folder, _HAS_SECRET)
+    if (folder.path / CONFIG).exists():
+        update_config(folder, has_secret=True)
 
 
-def _note(folder: RunFolder, field: str) -> None:
-    if (config := folder.read(CONFIG)) and field not in config:
-        folder.save(CONFIG, {**config, field: True})
-
-
-def has_user_backup(folder: RunFolder) -> bool:
+def has_user_backup(recording: Recording) -> bool:
     """Whether the nodes got data from outside the run."""
-    return _FROM_BACKUP in folder.read(CONFIG) or any(options.get("backup") for options in _list_options(folder))
+    return recording.config.from_backup or bool(recording.settings.options.get("backup"))
 
 
-def is_foreign_cluster(folder: RunFolder) -> bool:
-    """Whether a monitor was attached to the user's own cluster, whose keys and values are private like a backup."""
-    return bool(folder.config.get("attached")) or json_object(folder.path / _MONITOR_CONFIG).get("mode") == "attach"
-
-
-def list_recorded_secrets(folder: RunFolder) -> set[Secret]:
+def list_recorded_secrets(settings: StoredSettings) -> set[Secret]:
     """Return the secrets that an earlier release has recorded among the options and flags."""
-    return set(find_secrets(_list_settings(folder)))
+    return set(find_secrets(_list_server_settings(settings)))
 
 
-def _list_settings(folder: RunFolder) -> list[object]:
-    config = folder.config
-    return [*_list_options(folder), *(config.get(name) for name in _OF_SERVERS)]
+def _list_server_settings(settings: StoredSettings) -> list[object]:
+    return [settings.options, settings.server, list(settings.server_flags)]
 
 
-def _has_secret(folder: RunFolder) -> bool:
+def _has_secret(recording: Recording) -> bool:
     """Whether the run's nodes or programs got a secret."""
-    if _HAS_SECRET in folder.read(CONFIG) or ARGUMENTS_LEFT_OUT in folder.config:
+    settings = recording.settings
+    if recording.config.has_secret or settings.arguments_left_out:
         return True
-    return has_secret([*_list_settings(folder), folder.config.get("programs")])
+    return has_secret([*_list_server_settings(settings), list(settings.programs)])
 
 
-def is_private(folder: RunFolder) -> bool:
-    """Whether the run had a secret or a backup of the user's, or recorded the user's own cluster."""
-    return _has_secret(folder) or has_user_backup(folder) or is_foreign_cluster(folder)
+def is_private(recording: Recording) -> bool:
+    """Whether the run had a secret or a backup of the user's, or recorded the user's own cluster.
+
+    A damaged configuration may have lost the field that says so, and therefore counts as private.
+    """
+    if recording.find_config_damage():
+        return True
+    return _has_secret(recording) or has_user_backup(recording) or recording.is_attached
 
 
-def has_private_history(folder: RunFolder) -> bool:
+def has_private_history(recording: Recording) -> bool:
     """Whether the history may have keys and values of the user's backup."""
-    return has_user_backup(folder) and collect_own_texts(folder) is None
+    return has_user_backup(recording) and collect_own_texts(recording) is None
 
 
-def has_private_commands(folder: RunFolder) -> bool:
+def has_private_commands(recording: Recording) -> bool:
     """Whether the run had programs and a secret. Earlier releases left the programs' arguments in many files."""
-    return bool(folder.config.get("programs") or (folder.path / "applications.jsonl").exists()) and _has_secret(folder)
+    has_programs = recording.settings.programs or (recording.folder.path / "applications.jsonl").exists()
+    return bool(has_programs) and _has_secret(recording)
 
 
 def leave_out_arguments(config: dict[str, Any]) -> dict[str, Any]:
     """Return a configuration with only the names of its programs."""
     programs = config.get("programs")
-    if not programs or not isinstance(programs, list | tuple) or ARGUMENTS_LEFT_OUT in config:
+    if not programs or not isinstance(programs, list | tuple) or config.get(ARGUMENTS_LEFT_OUT):
         return config
     return {**config, "programs": [name_program(str(each)) for each in programs], ARGUMENTS_LEFT_OUT: True}
 
@@ -113,9 +109,8 @@ def _without_arguments(value: Any) -> Any:
 
 
 def save_private_commands(folder: RunFolder, programs: Sequence[str]) -> None:
-    """Keep the commands for a replay, if the run's other files lack their arguments. Such a run has its own format."""
+    """Keep the commands for a replay, if the run's other files lack their arguments."""
     if programs and list_secrets():
-        folder.save(CONFIG, {**folder.read(CONFIG), "format": PRIVATE_RUN_FORMAT})
         folder.save(_COMMANDS, {"format": _COMMANDS_FORMAT, "programs": programs})
 
 
@@ -130,22 +125,15 @@ def read_private_commands(folder: RunFolder) -> tuple[str, ...] | None:
     return programs
 
 
-def _list_options(folder: RunFolder) -> Iterator[Mapping[str, Any]]:
-    """Yield the system's options. The tests of earlier releases recorded them only for their clients."""
-    plans = [json_object(path).get("plan") for path in folder.path.glob("clients/*.json")]
-    for holder in (folder.config, *plans):
-        if isinstance(holder, dict) and isinstance(holder.get("options"), dict):
-            yield holder["options"]
-
-
-def collect_own_texts(folder: RunFolder) -> set[str] | None:
+def collect_own_texts(recording: Recording) -> set[str] | None:
     """Return the keys and other texts of the history. None if its operations may have met the keys of a backup.
 
     raftmon's workloads never meet them. The user's programs and workloads may, and so does a test that reads a key
     which it has not written, unless the key is missing.
     """
+    folder = recording.folder
     has_programs = any((folder.path / name).exists() for name in _FILES_OF_PROGRAMS)
-    if has_programs or ".py" in str(folder.config.get("workload")).lower():
+    if has_programs or ".py" in recording.settings.workload.lower():
         return None
 
     texts: set[str] = set()

@@ -84,14 +84,13 @@ class Recording:
         """The options that the run was given."""
         return self.config.settings
 
-    def check_config(self) -> None:
-        """Raise InputError if a part of ``config.json`` is damaged. To repeat a run, one needs all of it."""
+    def find_config_damage(self) -> str:
+        """Return what is wrong with the first damaged part of ``config.json``, or an empty text."""
         try:
             msgspec.convert(self._upgrade_config(), Config)
         except msgspec.ValidationError as error:
-            raise InputError(
-                f"{self.folder.path / CONFIG} has a value that no run of raftmon writes: {error}"
-            ) from error
+            return str(error)
+        return ""
 
     def _upgrade_config(self) -> dict[str, Any]:
         content = self.folder.read(CONFIG)
@@ -135,7 +134,16 @@ class Recording:
         from raftmon.driver.histories.history import History  # commands that only list runs need no reader
         from raftmon.driver.histories.readers.formats import read_history
 
+        self.check_history_was_shared()
         return read_history(self.folder.path) if self.has_folder else History(())
+
+    def check_history_was_shared(self) -> None:
+        """Raise InputError if this is the export of a run whose history is private."""
+        if self.config.shared_copy and not self.folder.history.exists():
+            raise InputError(
+                "this run was exported without its history, to keep a backup private: open its report.html, or ask for "
+                "an export with --private-data"
+            )
 
     @cached_property
     def monitor_config(self) -> MonitorConfig:

@@ -8,13 +8,13 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.config import Config
 from raftmon.setup.util.shell_commands import format_command
 
 TEST = "test"
-"""The field of config.json with a test's ``title``, the words of its ``command``, and the ``folder`` to run it in."""
+"""The kind of a test's ``Repetition``."""
 FAULTS_OF_TESTS = {
     "isolate-leader": "full-partition",
     "isolate-any-node": "full-partition-one",
@@ -34,35 +34,31 @@ class Repetition(NamedTuple):
     folder: str = ""
 
 
-def read_repetition(run: RunFolder) -> Repetition | None:
+def read_repetition(config: Config) -> Repetition | None:
     """Return what has steered a run. None for all other runs."""
-    saved = run.read(CONFIG)
-    if isinstance(saved.get("scenario"), str):
-        return _repeat_scenario(saved, run.config.get("seed", 0))
-
-    match saved.get(TEST):
-        case {"title": str(title), "command": ["raftmon" | "pytest", *_] as words, "folder": str(folder)}:
-            return Repetition(TEST, title, format_command(*words), folder)
-
-    # Older releases recorded neither a test's options nor its command.
-    name = run.path.parent.name
-    if "faults" not in run.config and (name.startswith("test-") or "thorough" in saved):
-        return Repetition(TEST, run.results().get("test", {}).get("title") or name.removeprefix("test-"))
-    return None
+    if config.scenario is not None:
+        return Repetition("scenario", config.scenario, _format_scenario_command(config))
+    if config.test is None:
+        return None
+    # The run may be untrusted, and its reader is told to paste this command.
+    if config.test.command[:1] not in (("raftmon",), ("pytest",)):
+        return Repetition(TEST, config.test.title)
+    return Repetition(TEST, config.test.title, format_command(*config.test.command), config.test.folder)
 
 
-def make_fault_namer(run: RunFolder | None) -> Callable[[str], str]:
+def make_fault_namer(config: Config) -> Callable[[str], str]:
     """Return a function that gives a test's fault, in a text for people, the name by which the user chose the test."""
-    repetition = run and read_repetition(run)
+    repetition = read_repetition(config)
     typed = repetition.title.replace(" ", "-") if repetition else ""
     if typed not in FAULTS_OF_TESTS:
         return str
     return partial(re.compile(rf"(?<![\w/-]){FAULTS_OF_TESTS[typed]}(?![\w/-])").sub, typed)
 
 
-def _repeat_scenario(saved: dict[str, Any], seed: object) -> Repetition:
-    side = "control" if saved.get("control") else "affected"
-    words = ["raftmon", "reproduce", saved.get("where") or saved["scenario"], "--only", side, "--seed", seed]
-    if saved.get("server"):
-        words += [f"--{side}", saved["server"]]
-    return Repetition("scenario", saved["scenario"], format_command(*words))
+def _format_scenario_command(config: Config) -> str:
+    side = "control" if config.control else "affected"
+    words = ["raftmon", "reproduce", config.where or config.scenario, "--only", side]
+    words += ["--seed", config.settings.seed or "0"]
+    if config.release:
+        words += [f"--{side}", config.release]
+    return format_command(*words)

@@ -16,16 +16,17 @@ from typing import Any, NamedTuple
 
 import orjson
 
+from raftmon.driver.storage.config import update_config
 from raftmon.driver.storage.private_data import (
     BACKUP_KEY,
     collect_own_texts,
     has_private_commands,
     has_user_backup,
-    is_foreign_cluster,
     is_private,
     list_recorded_secrets,
     remove_program_arguments,
 )
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, MARK, RESULTS, STORES, RunFolder, json_lines
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.database.reading import open_messages
@@ -48,8 +49,6 @@ _OPERATIONS_WITHOUT_DATA = ("noop", "conf_change", "compaction", "alarm", "lease
 _MEMBER_KEYS = ("/0/members/", "/0/version")
 _LEFT_OUT = "(left out)"
 _LONGEST_WORD = 12
-_COPIED = "shared_copy"
-"""A field of the copy's ``config.json``: what was left out."""
 
 
 class SharedRun(NamedTuple):
@@ -62,39 +61,41 @@ class SharedRun(NamedTuple):
 @contextlib.contextmanager
 def open_shared(folder: RunFolder, *, private_data: bool = False) -> Iterator[SharedRun]:
     """Yield a temporary copy of a private run. Any other run is yielded itself, as is each with ``private_data``."""
-    if private_data or not is_private(folder) or _COPIED in folder.read(CONFIG):
+    recording = Recording(folder)
+    if private_data or not is_private(recording) or recording.config.shared_copy:
         yield SharedRun(folder)
         return
 
     with tempfile.TemporaryDirectory(prefix="raftmon-shared-") as scratch:
         copy = RunFolder(Path(scratch, RunFolder(folder.path.resolve()).title))
         copy.path.mkdir(parents=True)
-        omission = _copy_run(folder, copy)
-        if has_private_commands(folder):
-            copy.save(CONFIG, {**copy.read(CONFIG), "format": PRIVATE_RUN_FORMAT})
+        omission = _copy_run(recording, copy)
+        if has_private_commands(recording):
+            update_config(copy, format=max(recording.config.format, PRIVATE_RUN_FORMAT))
             remove_program_arguments(copy)
             omission += "; also the arguments of your programs"
-        copy.save(CONFIG, {**copy.read(CONFIG), _COPIED: omission})
+        update_config(copy, shared_copy=omission)
         yield SharedRun(copy, omission)
 
 
-def _copy_run(folder: RunFolder, copy: RunFolder) -> str:
+def _copy_run(recording: Recording, copy: RunFolder) -> str:
     """Fill the copy, and say what it lacks."""
-    _copy_files(folder, copy, _PLAIN_FILES)
-    if is_foreign_cluster(folder):
+    folder = recording.folder
+    _copy_files(recording, copy, _PLAIN_FILES)
+    if recording.is_attached:
         _copy_messages(folder, copy, own_keys=())
         return CLUSTER_OMISSION
-    if not has_user_backup(folder):
-        _copy_files(folder, copy, _FILES_WITH_OPERATIONS)
+    if not has_user_backup(recording):
+        _copy_files(recording, copy, _FILES_WITH_OPERATIONS)
         _copy_messages(folder, copy, own_keys=None)
         if (folder.path / _CLIENTS_CAPTURE).exists():  # by this file, the checks know that the history was captured
             (copy.path / _CLIENTS_CAPTURE).write_bytes(PcapngWriter((), 0, "raftmon export").header)
         return "left out to keep your password or secret private: the packets' contents, the logs, and the logins"
 
     omission = "left out to keep your backup private: the packets' contents, the logs, "
-    own_texts = collect_own_texts(folder)
+    own_texts = collect_own_texts(recording)
     if own_texts is not None and not _names_other_keys(folder, own_texts):
-        _copy_files(folder, copy, _FILES_WITH_OPERATIONS)
+        _copy_files(recording, copy, _FILES_WITH_OPERATIONS)
         _copy_messages(folder, copy, own_texts)
         return omission + "and all keys and values but those of the history"
 
@@ -111,11 +112,11 @@ def _names_other_keys(folder: RunFolder, own_keys: Collection[str]) -> bool:
     return any(key not in own_keys and not key.startswith(BACKUP_KEY) for key in keys)
 
 
-def _copy_files(folder: RunFolder, copy: RunFolder, names: Collection[str]) -> None:
+def _copy_files(recording: Recording, copy: RunFolder, names: Collection[str]) -> None:
     """Copy files of JSON, with a reference in place of each secret that an earlier release recorded."""
-    secrets = sorted(list_recorded_secrets(folder), key=lambda secret: len(secret.text), reverse=True)
+    secrets = sorted(list_recorded_secrets(recording.settings), key=lambda secret: len(secret.text), reverse=True)
     for name in names:
-        path = folder.path / name
+        path = recording.folder.path / name
         if not path.is_file() or path.is_symlink():
             continue
         shutil.copyfile(path, copy.path / name)

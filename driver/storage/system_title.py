@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
@@ -10,9 +11,10 @@ from typing import Any
 
 from raftmon.adapters.options import format_system_option
 from raftmon.driver.quantities import enumerate_nodes
-from raftmon.driver.storage.damage import DamageGuard
-from raftmon.driver.storage.run_folder import CONFIG, json_object
+from raftmon.driver.storage.config import Config
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.binaries.servers import spec_of
+from raftmon.setup.errors import InputError
 from raftmon.setup.util.secret_rule import replace_secrets
 from raftmon.setup.util.secret_variables import replace_references
 
@@ -43,19 +45,19 @@ def _shorten(setting: str) -> str:
     return text if len(text) <= _LONGEST_SETTING else f"{text[:_LONGEST_SETTING]}[{len(text) - _LONGEST_SETTING} more]"
 
 
-def format_system_title(plan: Mapping[str, Any], release: str = "") -> str:
+def format_system_title(config: Config, release: str = "") -> str:
     """Return a text such as ``etcd 3.5.30 (n1: etcd 3.4.23; serializable=true, --pre-vote=false)``.
 
-    ``plan`` is the content of config.json. A server is never asked for its version, because the run may be untrusted.
+    A server is never asked for its version, because the run may be untrusted.
     ``release`` is the version of the common server, for a caller that knows it although its path does not say it.
     """
-    config = plan.get("config") or {}
-    system = re.sub(r"\.(py|toml)$", "", Path(config.get("system") or "").name)
-    common_server = config.get("server") or plan.get("server") or ""
+    settings = config.settings
+    system = re.sub(r"\.(py|toml)$", "", Path(settings.system).name)
+    common_server = settings.server or ""
 
     nodes_by_server = defaultdict(list)
-    for node in plan.get("nodes") or [""]:
-        spec = spec_of((config.get("servers") or {}).get(node, common_server))
+    for node in config.nodes or [""]:
+        spec = spec_of(settings.servers.get(node, common_server))
         program, _, version = spec.partition("@")
         if not version or "/" in spec:
             name = f"{system} {release}" if release and spec == common_server else system
@@ -64,14 +66,16 @@ def format_system_title(plan: Mapping[str, Any], release: str = "") -> str:
             nodes_by_server[f"{system if system.startswith(program) else program} {version}"].append(node)
     usual, *others = sorted(nodes_by_server, key=lambda server: -len(nodes_by_server[server]))
 
-    settings = plan.get("settings", list_settings(config.get("options") or {}, config.get("server_flags") or ()))
+    shown = config.shown_settings
+    if shown is None:
+        shown = tuple(list_settings(settings.options, settings.server_flags))
     details = [f"{enumerate_nodes(nodes_by_server[server])}: {server}" for server in others]
-    details.append(", ".join(_mask_secrets(list(settings))))
+    details.append(", ".join(_mask_secrets(list(shown))))
     return f"{usual} ({'; '.join(filter(None, details))})" if any(details) else usual
 
 
 def read_system(run_folder: Path) -> str:
-    """Return ``format_system_title`` for a stored run. Empty if its config.json is missing or damaged."""
-    with DamageGuard("the run's system"):
-        return format_system_title(json_object(run_folder / CONFIG))
+    """Return the title for a list of runs. Empty if a newer raftmon recorded the run."""
+    with contextlib.suppress(InputError):
+        return format_system_title(Recording.open(run_folder).config)
     return ""

@@ -18,9 +18,8 @@ from pathlib import Path
 
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.node_data import tidy
-from raftmon.driver.storage.repetition import TEST
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import (
-    CONFIG,
     REPLACEABLE,
     RESULTS,
     RunFolder,
@@ -214,5 +213,11 @@ def compact_abandoned(store: Path) -> None:
     for folder in list_runs(store):
         if (folder.path / RESULTS).exists() or folder.is_held:
             continue
-        if folder.path.parent.name.startswith("test-") or TEST in json_object(folder.path / CONFIG):
+        if folder.path.parent.name.startswith("test-") or _is_of_test(folder):
             tidy(folder, valid=False, keep=True)
+
+
+def _is_of_test(folder: RunFolder) -> bool:
+    with contextlib.suppress(InputError):  # a newer raftmon recorded the run
+        return Recording(folder).config.test is not None
+    return False

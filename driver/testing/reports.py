@@ -12,6 +12,7 @@ import pytest
 
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.cluster.file_watch import FileMistake
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.outcomes import (
     HARMLESS,
     BadVerdict,
@@ -232,7 +233,7 @@ def _add_from_run(phases: Sequence[Any]) -> None:
     failed.raftmon["crashes"] = [crash for crash in list_crashes(folder) if crash not in messages]
     lines = [f"crash: {crash}" for crash in failed.raftmon["crashes"]]
     command = annotated[-1].raftmon.get("own_command")
-    if not command and (repetition := read_repetition(folder)):  # the test was broken off
+    if not command and (repetition := read_repetition(Recording(folder).config)):  # the test was broken off
         command = repetition.command
     if command:
         failed.raftmon["command"] = command

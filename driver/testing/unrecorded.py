@@ -13,14 +13,15 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from raftmon.driver.analysis.verdict.spellings import RespelledKeys
-from raftmon.driver.analysis.verdict.unrecorded_keys import UNRECORDED_KEYS
 from raftmon.driver.analysis.verdict.wire import is_described, operation_effects, unsaid_operations, workload_text
 from raftmon.driver.checkers.wire.checker import Wire, same_text, written_value
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.quantities import enumerated
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.config import update_config
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.message import CONDITIONAL, WRITE
@@ -85,9 +86,8 @@ def account_for_unrecorded(folder: RunFolder, activity: Activity, *, live: bool 
         if has_registers and not is_log_read:
             doubtful = {same_text(operation.key) for operation in _find_unexplained(history)} - certain
 
-    plan = folder.read(CONFIG)
-    if certain or doubtful or UNRECORDED_KEYS in plan:
-        folder.save(CONFIG, {**plan, UNRECORDED_KEYS: sorted(certain | doubtful)})
+    if certain or doubtful or Recording(folder).config.unrecorded_keys:
+        update_config(folder, unrecorded_keys=sorted(certain | doubtful))
     return Unrecorded(certain, doubtful)
 
 
@@ -135,7 +135,7 @@ def _find_logged_keys(folder: RunFolder, history: History, since_ns: int) -> tup
                 recent[key].add(text)
         is_read = bool(logged) and not unsaid_operations(recording)
     # The codec of a TOML file knows only the writes of raftmon's own clients.
-    is_read = is_read and not is_described(str(folder.config.get("system")))
+    is_read = is_read and not is_described(Recording(folder).settings.system)
 
     keys = set()
     for operations in history.by_key().values():

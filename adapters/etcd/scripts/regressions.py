@@ -59,7 +59,7 @@ def _play(bug: KnownBug, loaded: LoadedScenario, cluster: TestCluster) -> str:
         raise NotSetUp(result["sentence"])
     if not (version := next(filter(bug.affects, versions), "")):
         return f"not shown: {bug.title}"
-    if versions_of(inner.spec.system_options):  # it is a release that raftmon has installed
+    if versions_of([inner.spec.system_options.get("server")]):  # it is a release that raftmon has installed
         raise NotSetUp("the scenario did not show the bug, although this version has it")
     return f"not shown, although the release {version} has this bug: {bug.title}"
 

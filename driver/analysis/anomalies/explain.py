@@ -36,9 +36,10 @@ from raftmon.driver.checkers.wire.checker import Wire, written_value
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.driver.quantities import enumerate_nodes
+from raftmon.driver.storage.config import Settings, StoredSettings
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.rule_owners import is_fault_rule
-from raftmon.driver.storage.run_folder import RunFolder, json_object
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import ExplanationRow, KnownBugRow
 from raftmon.monitor.raft.database.reading import open_if_readable
 from raftmon.monitor.stored_counters import Counters
@@ -587,8 +588,11 @@ class Explanation:
         return cast(ExplanationRow, {name: value for name, value in asdict(self).items() if name != "symptoms"})
 
 
-def explain(evidence: AnomalyEvidence, config: Mapping[str, Any] | None = None) -> Explanation:
-    """Return the explanation of an anomaly. Pure. ``config`` is the run's configuration."""
+_NO_SETTINGS = StoredSettings()
+
+
+def explain(evidence: AnomalyEvidence, settings: Settings = _NO_SETTINGS) -> Explanation:
+    """Return the explanation of an anomaly. Pure."""
     wire = [line for witnessed in evidence.operations for line in _wire_lines(evidence, witnessed)]
     if revocation := evidence.revocation:
         wire = [f"entry {revocation.entry}, sent by {revocation.leader}, revokes the lease {revocation.lease}"]
@@ -609,10 +613,10 @@ def explain(evidence: AnomalyEvidence, config: Mapping[str, Any] | None = None) 
         decoded = evidence.read or evidence.wire
         wire.append("nothing about these operations" if decoded else "no Raft message was decoded")
 
-    symptoms = symptoms_of(evidence, config or {})
+    symptoms = symptoms_of(evidence, settings)
     bugs = recognize(symptoms)
     cause = _find_cause(evidence)
-    if "failed-but-committed" in evidence.anomalies and has_suffix((config or {}).get("system"), ".toml"):
+    if "failed-but-committed" in evidence.anomalies and has_suffix(settings.system, ".toml"):
         cause = _blame_refusal_pattern(evidence) or cause
     # A server without that bug may abort a transaction without any harm.
     if evidence.aborted and any(Precondition.ABORTED_TRANSACTION in bug.after for bug in bugs):
@@ -629,7 +633,7 @@ def explain(evidence: AnomalyEvidence, config: Mapping[str, Any] | None = None) 
         clients=tuple(clients) or ("the anomaly names no operation of a client",),
         wire=tuple(wire),
         nodes=tuple(nodes) or ("they were not asked, and none was restarted",),
-        known=looks_like(evidence, config or {}),
+        known=looks_like(evidence, settings),
         symptoms=symptoms,
         known_bugs=tuple(bug.to_row() for bug in bugs),
     )
@@ -702,14 +706,14 @@ def explain_results(
         return []
 
     log = RunFolder(folder).read_log()
-    config = json_object(folder / "config.json").get("config")
+    settings = Recording.open(folder).settings
     explanations = []
     with open_if_readable(folder) as wire:
         for result in invalid:
             try:
                 ruled = _describe_rule_hits(Recording.open(folder).counters)
                 evidence = collect(result, history, wire, log, stores, zero_ns, together, ruled)
-                explanation = explain(evidence, config if isinstance(config, dict) else {})
+                explanation = explain(evidence, settings)
             except Exception as error:
                 why = f"cause unknown: the evidence could not be read ({type(error).__name__}: {error})"
                 explanation = Explanation(result.checker, result.sentence, why, (), (), (), has_cause=False)

@@ -10,12 +10,13 @@ import enum
 import importlib
 import importlib.util
 import re
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from raftmon.driver.analysis.anomalies.evidence import AnomalyEvidence
 from raftmon.driver.quantities import enumerated
+from raftmon.driver.storage.config import Settings
 from raftmon.driver.storage.stored_results import KnownBugRow
 from raftmon.setup.binaries.servers import spec_of
 from raftmon.setup.plugins.names import FOLDERS
@@ -230,7 +231,7 @@ def recognize(symptoms: Symptoms, suspects: Iterable[KnownBug] | None = None) ->
     return [bug for bug in (known_bugs_of(symptoms.system) if suspects is None else suspects) if bug.matches(symptoms)]
 
 
-def symptoms_of(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> Symptoms:
+def symptoms_of(evidence: AnomalyEvidence, settings: Settings) -> Symptoms:
     """Return the symptoms of an anomaly of a run. ``config`` is the run's configuration."""
     restarts = [restart for restart in evidence.restarts if restart.down_ns <= evidence.complete_ns]
     has_power_cut = any(restart.lost for restart in restarts)
@@ -241,7 +242,7 @@ def symptoms_of(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> Symptom
         Precondition.RESTART: restarts,
         Precondition.SNAPSHOT: evidence.snapshot_ns < evidence.complete_ns,
         Precondition.POWER_CUT: has_power_cut,
-        Precondition.POWER_CUT_OF_ONLY_NODE: has_power_cut and config.get("nodes") == 1,
+        Precondition.POWER_CUT_OF_ONLY_NODE: has_power_cut and settings.nodes == 1,
         Precondition.LEADER_CHANGE: evidence.successions or evidence.together,
         Precondition.RESTART_AFTER_DEFRAGMENTATION: evidence.defragmented_ns < restarted_ns,
         Precondition.INTERRUPTED_COMPACTION: evidence.compacted_ns < restarted_ns,
@@ -253,8 +254,8 @@ def symptoms_of(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> Symptom
         Precondition.NO_RESTART: evidence.offender not in restarted_between,
     }
     return Symptoms(
-        system=str(config.get("system") or ""),
-        versions=versions_of(config),
+        system=settings.system,
+        versions=versions_of([settings.server, *settings.servers.values()]),
         checker=evidence.checker,
         anomalies=evidence.anomalies | {IGNORED_CONDITION} if evidence.ignored else evidence.anomalies,
         rule=evidence.rule or "",
@@ -264,12 +265,12 @@ def symptoms_of(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> Symptom
 
 def symptoms_of_schedule(system: str, server: str, anomaly: str, steps: Sequence[str]) -> Symptoms:
     """Return the symptoms of a failed schedule of messages. ``server`` is a specification or a path."""
-    return Symptoms(system, versions=versions_of({"server": server}), rule=anomaly, steps=steps)
+    return Symptoms(system, versions=versions_of([server]), rule=anomaly, steps=steps)
 
 
-def looks_like(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> str:
-    """Return a sentence with the known bugs that resemble an anomaly, or "". ``config`` is the run's configuration."""
-    symptoms = symptoms_of(evidence, config)
+def looks_like(evidence: AnomalyEvidence, settings: Settings) -> str:
+    """Return a sentence with the known bugs that resemble an anomaly, or an empty text."""
+    symptoms = symptoms_of(evidence, settings)
     matches = recognize(symptoms)
     if not matches:
         return ""
@@ -282,8 +283,7 @@ def looks_like(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> str:
     return f"looks like {bugs}{doubt}: `{command}` shows it in isolation"
 
 
-def versions_of(config: Mapping[str, Any]) -> list[str]:
+def versions_of(servers: Iterable[object]) -> list[str]:
     """Return the released versions of a run's servers, as far as their paths contain them."""
-    named = [config.get("server"), *(config.get("servers") or {}).values()]
-    specs = [spec_of(str(path)) for path in named if path]
+    specs = [spec_of(str(path)) for path in servers if path]
     return [found[0] for spec in specs if (found := re.match(r"\d+(?:\.\d+)*", spec.partition("@")[2]))]

@@ -99,8 +99,9 @@ def list_conclusions(
     for note in results.get("notes", ()):
         topic = note["topic"]
         conclusions.append(Conclusion(topic, None, note["text"].removeprefix(f"{topic}: ")))
-    incidents = recall_incidents(Recording() if folder is None else Recording(folder), results)
-    told = list(map(make_fault_namer(folder), tell_incidents(incidents))) if with_incidents else []
+    recording = Recording() if folder is None else Recording(folder)
+    incidents = recall_incidents(recording, results)
+    told = list(map(make_fault_namer(recording.config), tell_incidents(incidents))) if with_incidents else []
     conclusions += [Conclusion(AVAILABILITY, None, text) for text in told + _describe_availability(results, incidents)]
 
     labels = [CRASH, KNOWN_CRASH, *_LABELS.values()]

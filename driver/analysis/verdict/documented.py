@@ -12,6 +12,7 @@ from raftmon.driver.analysis.anomalies.known_bugs import known_bugs_of, versions
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.local_reads import LocalReads
 from raftmon.driver.checkers.register import RegisterChecker
+from raftmon.driver.checkers.run_config import read_run_config
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -51,8 +52,8 @@ def allows_reads(system: str, history: History) -> bool:
 
 def is_due_to_local_reads(result: Result, history: History) -> bool:
     """Whether an invalid result has only stale reads, and the system's options asked for reads without a quorum."""
-    plan = history.meta.config
-    if plan.get("reads") != "local" or has_stale_reads(plan["config"]["system"]):  # these get ``note_documented``
+    config = read_run_config(history)
+    if config.reads != "local" or has_stale_reads(config.settings.system):  # these get ``note_documented``
         return False
     if result.checker == RegisterChecker().name:
         # The final reads may be stale too, because nothing makes a node catch up first. Their process marks them.
@@ -79,7 +80,7 @@ def note_known_crashes(config: Mapping[str, Any], deaths: Sequence[str]) -> Iter
     """Yield a note for each known bug of a run's servers whose message one of the ``deaths`` quotes."""
     if not deaths:
         return
-    versions = versions_of(config)
+    versions = versions_of([config.get("server"), *(config.get("servers") or {}).values()])
     for bug in known_bugs_of(config.get("system", "")):
         if any(map(bug.excuses_crash, deaths)) and any(map(bug.may_affect, versions)):
             yield NoteRow(topic=KNOWN_CRASH, text=f"the crash looks like {bug.name} ({bug.describe_fix(versions)})")

@@ -18,7 +18,7 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.storage.system_title import read_system
+from raftmon.driver.storage.system_title import format_system_title
 
 
 def explain_anomalies(
@@ -35,7 +35,8 @@ def explain_anomalies(
 
     # Beside any other anomaly, a read that seems stale may show a lost write.
     if explanations and all(is_due_to_local_reads(result, history) for result in results if result.valid is Valid.NO):
-        blame = f"{read_system(folder.path)} answers reads without a quorum, so a stale read is not a server bug"
+        system = format_system_title(Recording(folder).config)
+        blame = f"{system} answers reads without a quorum, so a stale read is not a server bug"
         explanations = [replace(stale, blame=blame, has_cause=True, known="", known_bugs=()) for stale in explanations]
 
     # A server has to survive lost messages and crashes. It cannot defend itself against false messages.

@@ -22,6 +22,7 @@ from raftmon.driver.analysis.verdict.unrecorded_keys import drop_unrecorded_keys
 from raftmon.driver.analysis.verdict.wire import wire_results
 from raftmon.driver.checkers.assumptions import Assumptions
 from raftmon.driver.checkers.base import Checker, Result, Valid, combine
+from raftmon.driver.checkers.run_config import read_run_config
 from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
 from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
 from raftmon.driver.checkers.supported_operations import PerKey, explaining
@@ -58,8 +59,8 @@ def check_history(
 ) -> HistoryCheck:
     """Check a recorded history. Each checker runs inside ``show_progress(its name)``."""
     history = drop_unrecorded_keys(history)
-    run_config = history.meta.config.get("config", history.meta.config)
-    workload = str(run_config.get("workload", "")) if isinstance(run_config, dict) else ""
+    settings = read_run_config(history).settings
+    workload = settings.workload if settings.system else ""
     if config.checkers:
         checkers = [Assumptions(), *chosen_checkers(config.checkers, history, level=config.level)]
     else:
@@ -117,5 +118,5 @@ def _check_run_files(history: History, workload: str, config: CheckConfig) -> li
     results += check_applications(folder.path)
     if not config.checkers:
         results += wire_results(folder, history, workload)
-        results += stores_result(folder, list(history.meta.config.get("nodes") or ()))
+        results += stores_result(folder, list(read_run_config(history).nodes))
     return select_results(results, folder.results().get("test")) + check_run_problems(folder)

@@ -48,9 +48,10 @@ from raftmon.driver.analysis.verdict.outcome_of_test import explain_test, select
 from raftmon.driver.analysis.verdict.stores import stores_result
 from raftmon.driver.analysis.verdict.unrecorded_keys import drop_unrecorded_keys
 from raftmon.driver.analysis.verdict.wire import wire_results
-from raftmon.driver.checkers.assumptions import CLIENTS_CONNECTED, Assumptions, disturbances_of
+from raftmon.driver.checkers.assumptions import Assumptions, disturbances_of
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import BY_GRAVITY, Result, Valid, combine
+from raftmon.driver.checkers.run_config import read_run_config
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.histories.history import NEVER, History
@@ -80,7 +81,7 @@ def _reasons(history: History, facts: RunFacts) -> list[str]:
         reasons.append("the run was interrupted: only what was recorded until then was checked")
     if facts.out_of_space:
         reasons.append("the run ended early, because its disk was nearly full: only what ran until then was checked")
-    if not len(history) and CLIENTS_CONNECTED not in history.meta.config:  # else the assumptions give the reason
+    if not len(history) and read_run_config(history).clients_connected is None:  # else the assumptions give the reason
         reasons.append("the clients completed no operation")
     return reasons
 
@@ -254,7 +255,7 @@ def explain_run(folder: RunFolder, *, trusted: bool = False) -> list[Explanation
     if test is not None and not test.get("is_checked", True):
         return explain_test(test)
 
-    history = read_history(folder.path)
+    history = Recording(folder).history
     nodes = list(folder.read(CONFIG).get("nodes") or ())
     results = run_checkers(folder, history, folder.config.get("workload", "register"), nodes, trusted=trusted)
     of_cluster = select_results(results + read_kept_results(folder, ABOUT_NODES), test)

@@ -27,7 +27,6 @@ from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data,
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import NEVER
-from raftmon.driver.storage.repetition import TEST
 from raftmon.driver.storage.stored_results import parse_results
 from raftmon.monitor.fidelity import Spoils, describe_drops, describe_starvation, find_disturbances
 from raftmon.monitor.stored_counters import Counters
@@ -78,7 +77,7 @@ def recovery_result(
 
     failures = list(_NodeJudge(facts, plan, monitor, log, tampered, removed_ns).find_failures())
     details = {"exits": list(facts.exits), "not_serving": list(facts.not_serving), "running": list(facts.running)}
-    acceptance = _ACCEPT_IN_TEST if TEST in plan else _ACCEPT
+    acceptance = _ACCEPT_IN_TEST if plan.get("test") else _ACCEPT
     if certain := [failure.sentence for failure in failures if not failure.doubt]:
         advice = f"see the nodes' logs (nodes/NAME in the run's folder); {acceptance}"
         return [Result(Valid.NO, RECOVERY, f"invalid: {'; '.join(certain)}", details).with_advice(advice)]
@@ -128,7 +127,7 @@ class _NodeJudge:
         is_named |= any(death.was_removed for death in log.select(NodeDied))
         self._unnamed_removal_ns = NEVER if is_named else removed_ns
 
-        survives = frozenset(plan.get("survives", SURVIVES))
+        survives = frozenset(SURVIVES if plan.get("survives") is None else plan["survives"])
         faults = [*facts.faults, *self._list_kills()]
         self._destructive = list(_find_destructive_faults(faults, len(self._nodes), survives))
 

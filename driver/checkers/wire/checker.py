@@ -26,6 +26,7 @@ from typing import Any, NamedTuple
 from raftmon.adapters.hooks import LOCAL_READS
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.findings import Findings
+from raftmon.driver.checkers.run_config import read_run_config
 from raftmon.driver.histories.byte_text import RECORDED_BYTES
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
@@ -297,7 +298,7 @@ class Wire:
             log = log_of_key.get(same_text(operation.key), longest)
             by_log[id(log)].append(operation)
 
-        local_reads = (history.meta.config.get("promises") or {}).get("register") == LOCAL_READS
+        local_reads = read_run_config(history).promises.get("register") == LOCAL_READS
         repeated = 0
         for log in logs:
             log_writes = [operation for operation in by_log[id(log)] if operation.f != "read"]

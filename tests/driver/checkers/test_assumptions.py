@@ -117,7 +117,7 @@ def test_a_damaged_count_is_not_taken_for_zero(tmp_path):
 
 
 def test_a_monitored_run_without_counters_is_named(tmp_path):
-    assert names(assumed(tmp_path, WROTE, config={**RUN, "monitored": True})) == [FIDELITY]
+    assert names(assumed(tmp_path, WROTE, config={**RUN, "monitored": True, "duration_s": 5})) == [FIDELITY]
 
 
 def test_a_broken_assumption_outweighs_what_a_checker_found(tmp_path):

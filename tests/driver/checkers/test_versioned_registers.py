@@ -5,6 +5,8 @@ from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.checkers.versioned_registers import CountedRegisters
 from raftmon.driver.histories.history import History, Meta
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.config import Config, save_config
+from raftmon.driver.storage.run_folder import RunFolder
 
 MS = 1_000_000
 
@@ -60,9 +62,10 @@ def test_without_versions_nothing_can_be_said():
     assert judged(done("read", None, None, 0, 1)).valid is Valid.UNKNOWN
 
 
-def test_a_run_is_judged_by_what_its_system_promises():
+def test_a_run_is_judged_by_what_its_system_promises(tmp_path):
     promises = {"register": "counted-registers", "list-append": "list-append:level=snapshot-isolation"}
-    history = History([FIRST], meta=Meta(config={"promises": promises}))
+    save_config(RunFolder(tmp_path), Config(promises=promises))
+    history = History([FIRST], meta=Meta(folder=tmp_path))
     assert [one.name for one in checkers_for("register", history)] == ["assumptions", "counted-registers"]
     assert [one.name for one in checkers_for("register", history, level="linearizable")][1] == "register"
     assert [one.name for one in checkers_for("bank", history)][1] == "bank"

@@ -54,7 +54,8 @@ def test_an_attempt_at_a_scenario_says_what_came_of_it_and_on_which_server(tmp_p
 
 def test_a_field_that_is_none_is_named_and_values_of_other_kinds_are_null(tmp_path: Path):
     recorded(tmp_path, "etcd", "valid", nodes={"n": 1})
-    assert [run["nodes"] for run in select_runs(tmp_path)] == [None]
+    with pytest.warns(RuntimeWarning, match=r"left out \$\.config\.nodes"):
+        assert [run["nodes"] for run in select_runs(tmp_path)] == [None]
     with pytest.raises(InputError, match="expected one of path, name"):
         select_runs(tmp_path, "kind = x")
     with pytest.raises(InputError, match="column 11"):
@@ -98,7 +99,7 @@ def test_an_index_or_run_of_a_newer_raftmon_is_left_alone_and_told(tmp_path: Pat
     written = (tmp_path / run_list.INDEX).read_bytes()
     assert [(run["system"], run["verdict"]) for run in select_runs(tmp_path)] == [("nats", "valid"), (None, "newer")]
     told = capsys.readouterr().err
-    assert "config.json is of format 7, and this raftmon reads formats up to 2" in told
+    assert "config.json is of format 7, and this raftmon reads formats up to 3" in told
     assert f"{run_list.INDEX} is of format 99, and this raftmon reads formats up to 3" in told
     assert (tmp_path / run_list.INDEX).read_bytes() == written
 

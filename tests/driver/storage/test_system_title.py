@@ -5,6 +5,7 @@ import pytest
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.cli import main
 from raftmon.driver.serve.pages import render_run_list
+from raftmon.driver.storage.config import Config, StoredSettings
 from raftmon.driver.storage.index import select_runs
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
@@ -14,7 +15,11 @@ from tests.support.terminal import on_terminal
 from tests.tools.soak_verdicts.recorded import unpack
 
 ETCD = {"system": "etcd", "server": "/cache/etcd@3.5.30/etcd"}
-NODES = dict.fromkeys(["n1", "n2", "n3"])
+NODES = dict.fromkeys(["n1", "n2", "n3"], ("10.77.1.2", None))
+
+
+def format_title(settings):
+    return format_system_title(Config(settings=StoredSettings(**ETCD | settings), nodes=NODES))
 
 
 @pytest.mark.parametrize(
@@ -32,7 +37,7 @@ NODES = dict.fromkeys(["n1", "n2", "n3"])
     ],
 )
 def test_the_title_has_the_servers_and_the_given_options(config, title):
-    assert format_system_title({"config": ETCD | config, "nodes": NODES}) == title
+    assert format_title(config) == title
 
 
 @pytest.mark.parametrize(
@@ -47,7 +52,7 @@ def test_the_title_has_the_servers_and_the_given_options(config, title):
 )
 def test_a_secret_option_has_no_value(name, value):
     shown = "root:…" if name == "user" else "…"
-    assert format_system_title({"config": ETCD | {"options": {name: value}}}) == f"etcd 3.5.30 ({name}={shown})"
+    assert format_title({"options": {name: value}}) == f"etcd 3.5.30 ({name}={shown})"
 
 
 @pytest.mark.parametrize(
@@ -61,15 +66,15 @@ def test_a_secret_option_has_no_value(name, value):
     ],
 )
 def test_flags_have_their_values_unless_they_are_secret(flags, shown):
-    assert format_system_title({"config": ETCD | {"server_flags": flags}}) == f"etcd 3.5.30 ({shown})"
+    assert format_title({"server_flags": flags}) == f"etcd 3.5.30 ({shown})"
 
 
-def test_a_damaged_configuration_has_no_title(tmp_path):
+def test_a_title_lacks_only_what_is_damaged(tmp_path):
     folder = RunFolder.create(tmp_path, "battered")
     assert read_system(folder.path) == ""
-    folder.save_config({"config": ETCD | {"options": 5}})
-    with pytest.warns(RuntimeWarning, match="left out the run's system"):
-        assert read_system(folder.path) == ""
+    folder.save(CONFIG, {"config": ETCD | {"options": 5}})
+    with pytest.warns(RuntimeWarning, match=r"left out \$\.config\.options of config\.json"):
+        assert read_system(folder.path) == "etcd 3.5.30"
 
 
 @pytest.mark.slow

@@ -19,6 +19,7 @@ from raftmon.driver.analysis.anomalies.evidence import (
 from raftmon.driver.analysis.anomalies.known_bugs import known_bugs_of, looks_like, versions_of
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.scenarios.loader import scenarios
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.setup.plugins.names import FOLDERS
 from raftmon.setup.util.run_log import RunLog
 
@@ -29,7 +30,7 @@ CUT = NodeRestart("n1", 1, 2, lost="80 B of a.blk")
 
 
 def config(spec, system="etcd"):
-    return {"system": system, "server": f"/cache/servers/{spec}/usr/bin/{system}"}
+    return StoredSettings(system=system, server=f"/cache/servers/{spec}/usr/bin/{system}")
 
 
 @pytest.mark.parametrize("bug", [bug for system in FOLDERS for bug in known_bugs_of(system)], ids=lambda bug: bug.name)
@@ -89,7 +90,7 @@ def test_a_mended_version_another_system_and_another_rule_have_no_name():
 
 
 def test_of_a_server_of_unknown_version_it_is_said_so():
-    found = looks_like(COPIED_READ, {"system": "etcd", "server": "/home/me/etcd"})
+    found = looks_like(COPIED_READ, StoredSettings(system="etcd", server="/home/me/etcd"))
     assert "etcd-21399 (fixed in 3.4.42, 3.5.28, 3.6.9 and 3.7.0) or etcd-copied-read" in found
     assert "this server's version is not known" in found
 
@@ -139,8 +140,8 @@ def test_redis_loses_writes_when_another_leads_and_when_the_same_starts_again(ha
 
 
 def test_every_version_of_a_mixed_cluster_counts():
-    mixed = {"system": "etcd", "server": None, "servers": {"n1": "/c/etcd@3.5.30/etcd", "n2": "/c/etcd@3.4.23/etcd"}}
-    assert versions_of(mixed) == ["3.5.30", "3.4.23"]
+    mixed = StoredSettings(system="etcd", servers={"n1": "/c/etcd@3.5.30/etcd", "n2": "/c/etcd@3.4.23/etcd"})
+    assert versions_of(mixed.servers.values()) == ["3.5.30", "3.4.23"]
     assert looks_like(READ_INDEX, mixed).startswith("looks like etcd-21399")
 
 
@@ -160,7 +161,7 @@ def test_the_kind_of_anomaly_decides_and_not_its_words(system, calls, is_known):
         for number, (f, value) in enumerate(calls)
     )
     evidence = collect(RegisterChecker().check(history), history, None, RunLog(), {}, 0)
-    assert bool(looks_like(evidence, {"system": system})) is is_known
+    assert bool(looks_like(evidence, StoredSettings(system=system))) is is_known
 
 
 def violation(rule, **facts):

@@ -10,6 +10,7 @@ from raftmon.driver.checkers.conditional_txn import Branches
 from raftmon.driver.checkers.lease import Lease
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.setup.util.events import FaultHealed, FaultStarted, NodePaused, NodeResumed
 from raftmon.setup.util.run_log import RunLog
 from tests.driver.analysis.anomalies import test_collect
@@ -24,7 +25,7 @@ LEASE = 0xABC
 def explain_run(checker, operations, wire, events=(), version="3.6.18"):
     history = History(operations)
     evidence = collect(checker.check(history), history, wire, RunLog(events), {}, 0)
-    return explain(evidence, {"system": "etcd", "server": f"/cache/etcd@{version}/etcd"}).to_json()
+    return explain(evidence, StoredSettings(system="etcd", server=f"/cache/etcd@{version}/etcd")).to_json()
 
 
 def name_bugs(explanation):

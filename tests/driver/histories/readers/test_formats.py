@@ -81,12 +81,11 @@ def test_everything_a_json_line_says_is_kept(tmp_path):
     assert operation.extra == {"revision": 9}
 
 
-def test_a_runs_folder_is_read_with_its_configuration(tmp_path):
+def test_a_history_knows_the_folder_of_its_run(tmp_path):
     write_history(made(1), tmp_path / "history.jsonl")
     (tmp_path / "config.json").write_text('{"config": {"workload": "register"}}')
     history = read_history(tmp_path)
     assert history.meta.folder == tmp_path
-    assert history.meta.config == {"config": {"workload": "register"}}
 
 
 def test_hosts_that_write_in_turns_need_no_remark(tmp_path):
