@@ -65,6 +65,8 @@ class AdapterHooks:
     ``needs_majority``
         whether a leader that reaches less than half of the nodes acknowledges nothing; None means yes if the nodes
         replicate a log by Raft's messages, and unknown for any other system
+    ``most_voters``
+        how many nodes vote at most, if a larger cluster has nodes that do not; None means that all vote
     ``client_class()``
         the class of ``connect``'s result (``clients_are``); a workload that needs a missing capability is refused
         before any node starts
@@ -117,6 +119,7 @@ class AdapterHooks:
     promises: Mapping[str, str] = field(default_factory=dict)
     survives: Collection[str] = SURVIVES
     needs_majority: bool | None = None
+    most_voters: int | None = None
     client_class: Any = lambda: None
     speaks: str = ""
     use_folder: Any = lambda _path: None

@@ -34,6 +34,7 @@ class DqliteAdapter:
 
     name = "dqlite"
     needs_majority = True
+    most_voters = 3  # further nodes stand by
     transparent = True
     joins_running = True
     client_port = PEER_PORT

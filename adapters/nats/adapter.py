@@ -52,6 +52,7 @@ class NatsAdapter:
     name = "nats"
     leader_is_asked = True  # the wire has the leader of JetStream's own group too
     needs_majority = True
+    most_voters = _MOST_REPLICAS
     promises = _AT_LEAST_ONCE
     joins_running = True
     client_port = CLIENT_PORT

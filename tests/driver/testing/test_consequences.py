@@ -23,5 +23,10 @@ from raftmon.driver.testing.consequences import possible_leaders, undisturbed_ma
     ],
 )
 def test_progress_is_required_only_of_a_majority_that_no_other_node_disturbs(nodes, down, cut, majority, leaders):
-    assert "".join(undisturbed_majority(nodes, down, cut)) == majority
+    assert "".join(undisturbed_majority(nodes, down, cut, len(nodes))) == majority
     assert "".join(possible_leaders(nodes, down, cut)) == leaders
+
+
+@pytest.mark.parametrize(("down", "majority"), [("1", "2345"), ("12", "")])
+def test_the_missing_nodes_may_be_the_voters_of_a_larger_cluster(down, majority):
+    assert "".join(undisturbed_majority("12345", down, (), voters=3)) == majority

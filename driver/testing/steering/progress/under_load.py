@@ -11,7 +11,7 @@ from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.run.faults.base import Effect
 from raftmon.driver.storage.rule_owners import is_user_rule
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.consequences import cuts_links, undisturbed_majority
+from raftmon.driver.testing.consequences import count_voters, cuts_links, undisturbed_majority
 from raftmon.driver.testing.steering.messages import MessageLog
 from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
 from raftmon.driver.testing.steering.progress.replication import find_reign
@@ -121,7 +121,7 @@ class LoadProgress:
                 return ()
         nodes = self._cluster.nodes
         down = [node for node in nodes if node in stopping or node not in inner.alive() or inner.stopped(node)]
-        return undisturbed_majority(nodes, down, cut)
+        return undisturbed_majority(nodes, down, cut, count_voters(inner.adapter, nodes))
 
     def _is_disturbed_since(self, since_ns: int) -> bool:
         """Whether the test has added a fault or rule, even one that is over, or has changed the members."""
