@@ -8,12 +8,10 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from raftmon.driver.analysis.account.reading import recall_raft
+from raftmon.driver.analysis.account.reading import require_raft
 from raftmon.driver.analysis.account.record import RaftAccount
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import StoredResults
-from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.setup.errors import RaftmonError
 
@@ -23,14 +21,14 @@ _MOST_NODES = 6
 Message = tuple[str, str, str]
 
 
-def differences(before: RunFolder, after: RunFolder) -> list[str]:
+def differences(before: Recording, after: Recording) -> list[str]:
     """Return a description of each difference in ``after``. Empty if all that is compared is equal."""
     return [*_compare_verdicts(before, after), *_compare_faults(before, after), *_compare_messages(before, after)]
 
 
-def _compare_verdicts(before: RunFolder, after: RunFolder) -> Iterator[str]:
-    old = before.results()
-    new = after.results()
+def _compare_verdicts(before: Recording, after: Recording) -> Iterator[str]:
+    old = before.folder.results()
+    new = after.folder.results()
     if old.get("valid") != new.get("valid"):
         yield f"the verdict: {new.get('valid')}, it was {old.get('valid')}"
     old_verdicts = {name: row["valid"] for name, row in old.get("checkers", {}).items()}
@@ -41,10 +39,10 @@ def _compare_verdicts(before: RunFolder, after: RunFolder) -> Iterator[str]:
             yield f"the checker {name}: {now}, it was {was}"
 
 
-def _compare_faults(before: RunFolder, after: RunFolder) -> Iterator[str]:
+def _compare_faults(before: Recording, after: Recording) -> Iterator[str]:
     """Yield how the faults of two runs differ in their effects, their start times and their number."""
-    old = _injected_faults(before.results())
-    new = _injected_faults(after.results())
+    old = _injected_faults(before.folder.results())
+    new = _injected_faults(after.folder.results())
     for number, ((old_effect, old_s), (new_effect, new_s)) in enumerate(zip(old, new, strict=False), 1):
         if old_effect != new_effect:
             yield f"fault {number}: {new_effect}, it was {old_effect}"
@@ -64,21 +62,18 @@ def _injected_faults(results: StoredResults) -> list[tuple[str, float]]:
     ]
 
 
-def _compare_messages(before: RunFolder, after: RunFolder) -> Iterator[str]:
+def _compare_messages(before: Recording, after: Recording) -> Iterator[str]:
     """Yield how the leaders and the rare messages differ, after matching the nodes of the runs by their roles."""
     try:
-        with (
-            open_messages(before.path) as old,
-            open_messages(after.path) as new,
-        ):
-            was = rare_messages(old)
-            now = rare_messages(new)
-            names = likeliest_naming(was, now)
-            moved = [f"{old_name} of then is {name} now" for old_name, name in names.items() if old_name != name]
-            if moved:
-                yield f"nodes swapped roles: {', '.join(moved)}"
-            yield from _compare_leaders(recall_raft(Recording(before)), recall_raft(Recording(after)), names)
-            yield from _compare_sequences(list(_renamed(was, names)), now)
+        old, new = require_raft(before), require_raft(after)
+        was = rare_messages(before.messages)
+        now = rare_messages(after.messages)
+        names = likeliest_naming(was, now)
+        moved = [f"{old_name} of then is {name} now" for old_name, name in names.items() if old_name != name]
+        if moved:
+            yield f"nodes swapped roles: {', '.join(moved)}"
+        yield from _compare_leaders(old, new, names)
+        yield from _compare_sequences(list(_renamed(was, names)), now)
     except (RaftmonError, sqlite3.Error) as error:
         yield f"the messages could not be compared: {error}"
 

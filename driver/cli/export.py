@@ -21,6 +21,7 @@ from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.message_source import add_message_source, open_recording
 from raftmon.driver.storage.output_kinds import refuse_existing
 from raftmon.driver.storage.private_data import is_private
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import find_run
 from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.setup.errors import InputError
@@ -80,7 +81,7 @@ def _export_run(arguments: argparse.Namespace) -> None:
     """Write a run in each requested format (trace, spans, tables, zip), and print a line per file."""
     folder = find_run(arguments.source, arguments.store)
     with open_shared(folder, private_data=arguments.private_data) as shared:
-        _export_rows(RunRows(shared.folder), arguments)
+        _export_rows(RunRows(Recording(shared.folder)), arguments)
         lost_history = folder.history.exists() and not shared.folder.history.exists()
     if arguments.zip is not None:
         count, size = pack(folder, arguments.zip, private_data=arguments.private_data)

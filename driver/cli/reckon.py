@@ -24,6 +24,7 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.topologies.registry import honour_latency
 from raftmon.driver.scenarios.experiments.reckon import FAILURES, count_clients
 from raftmon.driver.storage.output_kinds import RECKON_RESULTS
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
 
 _SYSTEMS = {
@@ -85,7 +86,7 @@ def main(arguments: argparse.Namespace) -> int:
     folder, results, console = carry_out(config, arguments.store, make_shell(config) if arguments.debug else None)
     console.print(box(results, str(folder.path), verbose=arguments.verbose), crop=False)
     if not arguments.debug:
-        count = write_results(folder, target)
+        count = write_results(Recording(folder), target)
         console.print(f"{count} results of {config.clients:,} client threads in reckon's format: {target}")
     return results.valid.exit_status
 

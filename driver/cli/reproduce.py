@@ -35,7 +35,8 @@ from raftmon.driver.scenarios.tables import describe_scenarios, page, results, t
 from raftmon.driver.search.api.report import check_scenario_report, report_scenario
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.output_kinds import BUG_REPORT, BUG_TABLE, has_content
-from raftmon.driver.storage.run_folder import RunFolder, check_store
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.run_folder import check_store
 from raftmon.setup.errors import EXIT_INVALID, InputError
 from raftmon.setup.plugins.registry import unknown
 from raftmon.setup.util.atomic_write import write_whole
@@ -175,7 +176,7 @@ def _print_crashes(outcomes: Reproductions) -> None:
     for _, result in outcomes:
         for version in (result.affected, result.control):
             if version is not None and version.run is not None:
-                for crash in list_crashes(RunFolder(Path(version.run))):
+                for crash in list_crashes(Recording.open(Path(version.run))):
                     print(f"crash: {crash}")
 
 

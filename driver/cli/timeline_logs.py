@@ -29,11 +29,10 @@ def list_log_rows(recording: Recording, view: TimelineView, note: Callable[[str]
     """Return the rows of the nodes' logs. ``note`` gets what they lack. Raises InputError if there are no logs."""
     if not recording.has_folder:
         raise InputError("--logs needs the nodes' logs, which only a run has: name a run's folder")
-    folder = recording.folder
     problems: dict[tuple[str, str], list[str]] = defaultdict(list)
-    logs = NodeLogs(folder, lambda path, problem: problems[path.name, problem].append(path.parent.name))
+    logs = NodeLogs(recording, lambda path, problem: problems[path.name, problem].append(path.parent.name))
     if not logs.nodes:
-        raise InputError(f"{folder.path} has no files nodes/NODE/*.log: leave out --logs")
+        raise InputError(f"{recording.folder.path} has no files nodes/NODE/*.log: leave out --logs")
 
     entries = [entry for node in view.nodes or logs.nodes for entry in logs.read(node)]
     for (file, problem), nodes in problems.items():

@@ -15,7 +15,6 @@ from functools import partial
 
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
-from raftmon.driver.analysis.applications.events import EventKind
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.run.applications.commands import parse_command, path_with_tools
 from raftmon.driver.run.applications.instance import InstanceSpec
@@ -28,6 +27,7 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.worker import HEAL_S, FaultWorkers
 from raftmon.driver.run.interruption import OutOfTime, get_interruption
 from raftmon.driver.run.plan import RunPlan
+from raftmon.driver.storage.applications import EventKind
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.events import WorkloadBegan

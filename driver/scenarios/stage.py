@@ -34,6 +34,7 @@ from raftmon.driver.run.faults.schedule import with_whole_paths
 from raftmon.driver.run.faults.worker import FaultWorkers
 from raftmon.driver.run.final_reads import ask_stores, read_back
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.clients_fixture import TestClients
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.judging import complete_facts
@@ -209,7 +210,7 @@ class Stage:
         history = complete_facts(folder, facts)
         results = run_checkers(folder, history, name, inner.topology.node_names(), trusted=True, live=True)
         results += check_nodes(folder, history, facts, inner.read_counters(), folder.read_log())
-        results += check_applications(folder.path)
+        results += check_applications(Recording(folder))
         if combine(results) is not Valid.NO:  # a broken assumption voids the findings
             return None
         selected = [result for result in results if not checkers or result.checker in checkers]

@@ -18,8 +18,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from raftmon.driver.analysis.exports.tables import OPERATION_COLUMNS, RunRows
-from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.limits import limit_memory
 from raftmon.setup.process.python_child import end_with_parent, module_command
@@ -112,7 +111,7 @@ def ask(rows: RunRows, sql: str) -> QueryResult:
     The query runs in its own process, because a function of SQLite cannot be interrupted. Raises InputError if the text
     is not a valid SELECT, or if it takes more than 5 s or 256 MB.
     """
-    request = orjson.dumps({"run": str(rows.folder.path), "sql": sql, "most_s": MOST_S})
+    request = orjson.dumps({"run": str(rows.recording.folder.path), "sql": sql, "most_s": MOST_S})
     try:
         process = subprocess.run(
             module_command(__name__),
@@ -146,7 +145,7 @@ def main() -> None:
     """Execute the request on standard input, and print the result as JSON."""
     request = orjson.loads(sys.stdin.buffer.read())
     try:
-        response = _execute(RunRows(RunFolder(Path(request["run"]))), request["sql"], request["most_s"])._asdict()
+        response = _execute(RunRows(Recording.open(Path(request["run"]))), request["sql"], request["most_s"])._asdict()
     except RaftmonError as error:
         response = {"error": str(error)}
     sys.stdout.buffer.write(orjson.dumps(response))
@@ -154,8 +153,7 @@ def main() -> None:
 
 def _execute(rows: RunRows, sql: str, most_s: float) -> QueryResult:
     """Load the run's operations into a temporary table, and run the user's query with limited time and memory."""
-    record = rows.folder.messages
-    with contextlib.closing(open_store(record) if record.exists() else sqlite3.connect(":memory:")) as connection:
+    with contextlib.closing(rows.recording.open_messages()) as connection:
         connection.row_factory = None
         connection.execute("PRAGMA temp_store = MEMORY")
         connection.execute(f"CREATE TEMP TABLE operations ({', '.join(OPERATION_COLUMNS)})")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from raftmon.driver.storage.run_folder import RunFolder, json_lines
-from raftmon.setup.util.events import NodeDied, NodeStopped, ProgramDied, parse_event
+from raftmon.driver.storage.recording import Recording
+from raftmon.setup.util.events import NodeDied, NodeStopped, ProgramDied
 from raftmon.setup.util.shell_commands import shorten_path
 
 KNOWN_CRASH = "known bug"
@@ -18,22 +18,22 @@ def describe_crash(program: str, exit_code: int | None, last_word: str, log: Pat
     return f"{program} ended with exit code {exit_code}: {last_word} (log: {shorten_path(log)})"
 
 
-def describe_logged_crash(folder: RunFolder, event: NodeDied | NodeStopped | ProgramDied) -> str:
+def describe_logged_crash(recording: Recording, event: NodeDied | NodeStopped | ProgramDied) -> str:
     """Return ``describe_crash`` for an event that has a ``log``."""
     program = f"{event.program} of {event.node}" if isinstance(event, ProgramDied) else event.node
-    return describe_crash(program, event.exit_code, event.last_word, folder.path / "nodes" / event.log)
+    return describe_crash(program, event.exit_code, event.last_word, recording.folder.path / "nodes" / event.log)
 
 
-def list_crashes(folder: RunFolder, deaths: Sequence[str] = ()) -> list[str]:
+def list_crashes(recording: Recording, deaths: Sequence[str] = ()) -> list[str]:
     """Return a sentence for each program that ended by itself, or crashed in a stop. Equal ends count once.
 
     ``deaths`` are those of ``results.json``. Older runs have the last error only there.
     """
-    nodes = folder.path / "nodes"
+    nodes = recording.folder.path / "nodes"
     sentences = []
-    for event in map(parse_event, json_lines(folder.events)):
+    for event in recording.log.events:
         if isinstance(event, NodeDied) and event.was_removed:
             continue
         if isinstance(event, NodeDied | NodeStopped | ProgramDied) and event.log:
-            sentences.append(describe_logged_crash(folder, event))
+            sentences.append(describe_logged_crash(recording, event))
     return list(dict.fromkeys(sentences)) or [f"{death} (logs: {shorten_path(nodes)})" for death in deaths]

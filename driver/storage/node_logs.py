@@ -53,13 +53,14 @@ class _LoggedLife:
 class NodeLogs:
     """The files ``nodes/NODE/*.log`` of a run. ``warn`` gets a path, and what is missing of that file."""
 
-    def __init__(self, folder: RunFolder, warn: Callable[[Path, str], None]) -> None:
+    def __init__(self, recording: Recording, warn: Callable[[Path, str], None]) -> None:
+        folder = recording.folder
         self._home = folder.path / "nodes"
         self._warn = warn
-        self._log = folder.read_log()
+        self._log = recording.log
         self._shifts = self._log.select(ClockShifted) or infer_clock_shifts(self._log)
         self._utc_ahead_ns = _measure_utc_ahead_ns(folder)
-        self._host_zone_ns = (Recording(folder).config.utc_offset_s or 0) * SECOND_NS
+        self._host_zone_ns = (recording.config.utc_offset_s or 0) * SECOND_NS
 
         times_ns = [event.time_ns for event in self._log.events] or [0]
         end_ns = time.monotonic_ns() if folder.is_held else times_ns[-1]

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from raftmon.driver.storage.applications import ApplicationEvent, read_application_events
 from raftmon.driver.storage.clock import Zero, find_began_ns, find_wall_offset_ns, find_zero
 from raftmon.driver.storage.config import Config, StoredSettings
 from raftmon.driver.storage.monitor_config import read_monitor_config
@@ -144,6 +145,11 @@ class Recording:
                 "this run was exported without its history, to keep a backup private: open its report.html, or ask for "
                 "an export with --private-data"
             )
+
+    @cached_property
+    def applications(self) -> list[ApplicationEvent]:
+        """What the user's programs did, if the run had any. Raises InputError if a newer raftmon wrote that."""
+        return read_application_events(self.folder.path)
 
     @cached_property
     def monitor_config(self) -> MonitorConfig:

@@ -30,7 +30,6 @@ from raftmon.driver.storage.stored_results import StoredResults, TestRow
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.setup.errors import NO_ROOM, InputError, is_full
 from raftmon.setup.process.sandbox import enter, inside, is_private, own_to_caller
-from raftmon.setup.util.events import WorkloadBegan
 from raftmon.setup.util.format_versions import is_run_config, run_config
 from raftmon.setup.util.json_lines import json_lines as json_lines
 from raftmon.setup.util.json_lines import json_objects as json_objects
@@ -329,32 +328,6 @@ class RunFolder:
     def read_log(self, offset_ns: int = 0) -> RunLog:
         """Return the events so far, and the periods that follow from them. ``offset_ns`` is added to their times."""
         return RunLog.from_lines(map(upgrade_event, json_lines(self.events)), offset_ns)
-
-    def began_ns(self) -> int | None:
-        """Return when the clients began (CLOCK_MONOTONIC), or None. All commands show times relative to this one.
-
-        ``raftmon run`` records this time. In a test, or an attempt at a scenario, it is that of the first call.
-        """
-        recorded_ns = self.results().get("began_ns")
-        if recorded_ns is not None:
-            return recorded_ns
-        if starts := self.read_log().select(WorkloadBegan):
-            return starts[0].begin_ns
-        calls = (event.get("time_ns") for event in json_lines(self.history) if event.get("type") == "invoke")
-        return min((time_ns for time_ns in calls if isinstance(time_ns, int)), default=None)
-
-    def zero_ns(self) -> int:
-        """Return ``began_ns``, or else when the run was started, or its first event (CLOCK_MONOTONIC). 0 if unknown."""
-        if (began_ns := self.began_ns()) is not None:
-            return began_ns
-
-        started_ns = json_object(self.path / CONFIG).get("monotonic_ns")
-        if isinstance(started_ns, int):
-            return started_ns
-
-        # An attempt at a scenario records no start.
-        first_event_ns = next(json_lines(self.events), {}).get("time_ns")
-        return first_event_ns if isinstance(first_event_ns, int) else 0
 
     def remove(self) -> None:
         """Delete the folder, and its parent if that is empty then. ``latest`` refers to the newest remaining run."""

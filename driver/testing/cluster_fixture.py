@@ -19,7 +19,6 @@ from raftmon.adapters.base import Client, open_client
 from raftmon.adapters.capabilities import Backups
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
-from raftmon.driver.analysis.applications.events import read_application_events
 from raftmon.driver.analysis.applications.verdict import check_holders
 from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.base import Result
@@ -49,6 +48,7 @@ from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
 from raftmon.driver.run.faults.schedule import PlannedFault, fault_and_options
 from raftmon.driver.run.faults.worker import FaultRecord
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.stored_results import KnownBugRow
 from raftmon.driver.testing.blocks import ActiveFault, block
 from raftmon.driver.testing.callers import Place, find_caller
@@ -229,7 +229,7 @@ class TestCluster:
 
         A conflict fails the test at its end in any case. A test that expects one needs ``judge=False``.
         """
-        return check_holders(read_application_events(self.inner.folder.path))
+        return check_holders(Recording(self.inner.folder).applications)
 
     def _find_applications(self, host: str) -> list[Application]:
         applications = self.inner.applications.on_host(host)

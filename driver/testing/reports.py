@@ -230,7 +230,7 @@ def _add_from_run(phases: Sequence[Any]) -> None:
 
     folder = RunFolder(Path(failed.raftmon["run"]))
     messages = "\n".join(report.raftmon["message"] for report in annotated)
-    failed.raftmon["crashes"] = [crash for crash in list_crashes(folder) if crash not in messages]
+    failed.raftmon["crashes"] = [crash for crash in list_crashes(Recording(folder)) if crash not in messages]
     lines = [f"crash: {crash}" for crash in failed.raftmon["crashes"]]
     command = annotated[-1].raftmon.get("own_command")
     if not command and (repetition := read_repetition(Recording(folder).config)):  # the test was broken off

@@ -17,7 +17,7 @@ OWNER = "monitor/raft/database/"
 MAY_CONNECT = {
     "adapters/dqlite/requests.py": "a node's own database",
     "driver/search/debugger/faults.py": "rewrites the times of a stepped run",
-    "driver/serve/query.py": "a campaign's ledger, and a run without messages",
+    "driver/serve/query.py": "a campaign's ledger",
     "driver/storage/index.py": "the index of runs",
     "driver/storage/shared_copy.py": "a scratch copy",
     "driver/trials/sweep.py": "a campaign's ledger",

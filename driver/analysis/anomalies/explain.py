@@ -11,7 +11,6 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
-from pathlib import Path
 from typing import Any, cast
 
 import orjson
@@ -39,10 +38,9 @@ from raftmon.driver.quantities import enumerate_nodes
 from raftmon.driver.storage.config import Settings, StoredSettings
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.rule_owners import is_fault_rule
-from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import ExplanationRow, KnownBugRow
-from raftmon.monitor.raft.database.reading import open_if_readable
 from raftmon.monitor.stored_counters import Counters
+from raftmon.setup.errors import InputError
 from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.run_log import RunLog
 
@@ -690,14 +688,14 @@ def _restart_line(evidence: AnomalyEvidence, restart: NodeRestart) -> str:
 
 
 def explain_results(
-    folder: Path,
+    recording: Recording,
     results: Sequence[Result],
     history: History,
     stores: Mapping[str, str],
     zero_ns: int,
     together: Sequence[LeaderOverlap] = (),
 ) -> list[Explanation]:
-    """Return an explanation for each *invalid* result, from the messages, events and configuration in ``folder``.
+    """Return an explanation for each *invalid* result, from the messages, events and configuration of a run.
 
     If the evidence cannot be read, the explanation says why, because a verdict must not depend on it.
     """
@@ -705,19 +703,17 @@ def explain_results(
     if not invalid:
         return []
 
-    log = RunFolder(folder).read_log()
-    settings = Recording.open(folder).settings
     explanations = []
-    with open_if_readable(folder) as wire:
-        for result in invalid:
-            try:
-                ruled = _describe_rule_hits(Recording.open(folder).counters)
-                evidence = collect(result, history, wire, log, stores, zero_ns, together, ruled)
-                explanation = explain(evidence, settings)
-            except Exception as error:
-                why = f"cause unknown: the evidence could not be read ({type(error).__name__}: {error})"
-                explanation = Explanation(result.checker, result.sentence, why, (), (), (), has_cause=False)
-            explanations.append(replace(explanation, finding=result.finding))
+    wire = recording.messages if recording.has_messages else None
+    for result in invalid:
+        try:
+            ruled = _describe_rule_hits(recording.counters)
+            evidence = collect(result, history, wire, recording.log, stores, zero_ns, together, ruled)
+            explanation = explain(evidence, recording.settings)
+        except Exception as error:
+            why = f"cause unknown: the evidence could not be read ({type(error).__name__}: {error})"
+            explanation = Explanation(result.checker, result.sentence, why, (), (), (), has_cause=False)
+        explanations.append(replace(explanation, finding=result.finding))
     return share_causes(explanations, find_repeats({result.checker: result.as_json() for result in invalid}))
 
 
@@ -743,10 +739,10 @@ def share_causes(explanations: Sequence[Explanation], repeats: Mapping[str, str]
     return shared
 
 
-def tampered(folder: Path) -> list[str]:
+def tampered(recording: Recording) -> list[str]:
     """Return descriptions of the messages that rules copied or forged in this run."""
-    with contextlib.suppress(sqlite3.Error), open_if_readable(folder) as wire:
-        return list(copies(wire, RunLog()))
+    with contextlib.suppress(InputError, sqlite3.Error):
+        return list(copies(recording.messages, RunLog()))
     return []
 
 

@@ -3,44 +3,43 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from pathlib import Path
 
 from raftmon.driver.analysis.anomalies.explain import Explanation
-from raftmon.driver.analysis.applications.events import EventKind, read_application_events
 from raftmon.driver.analysis.applications.holders import HolderConflict, LockTenure, collect_tenures, find_conflicts
 from raftmon.driver.analysis.applications.timeline import read_leases
 from raftmon.driver.analysis.messages.milestones import LeaseSpan
 from raftmon.driver.checkers.base import APPLICATION_NAME, HOLDERS_NAME, Result, Valid
 from raftmon.driver.histories.operation import NEVER
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.applications import EventKind
+from raftmon.driver.storage.recording import Recording
 
 _SHOWN_LEASES = 5
 
 
-def explain_applications(folder: Path, results: Sequence[Result], zero_ns: int) -> list[Explanation]:
+def explain_applications(recording: Recording, results: Sequence[Result], zero_ns: int) -> list[Explanation]:
     """Return an explanation for each *invalid* result about applications. Times count from ``zero_ns``."""
     explainers = {APPLICATION_NAME: _explain_failure, HOLDERS_NAME: _explain_conflict}
-    return [explainers[result.checker](folder, result, zero_ns) for result in results if result.valid is Valid.NO]
+    return [explainers[result.checker](recording, result, zero_ns) for result in results if result.valid is Valid.NO]
 
 
 def _format_time(time_ns: int, zero_ns: int) -> str:
     return f"{(time_ns - zero_ns) / 1e9:.2f} s"
 
 
-def _describe_last_fault(folder: Path, until_ns: int, zero_ns: int) -> str:
+def _describe_last_fault(recording: Recording, until_ns: int, zero_ns: int) -> str:
     """Return a clause about the last fault before a time, or an empty text."""
-    earlier = [fault for fault in RunFolder(folder).read_log().faults if fault.start_ns <= until_ns]
+    earlier = [fault for fault in recording.log.faults if fault.start_ns <= until_ns]
     return f", after {earlier[-1].started.fault} at {_format_time(earlier[-1].start_ns, zero_ns)}" if earlier else ""
 
 
-def _explain_failure(folder: Path, result: Result, zero_ns: int) -> Explanation:
+def _explain_failure(recording: Recording, result: Result, zero_ns: int) -> Explanation:
     """Explain when the first instance of the user's program failed, and after which fault."""
-    failures = [event for event in read_application_events(folder) if event.kind is EventKind.FAILED]
+    failures = [event for event in recording.applications if event.kind is EventKind.FAILED]
     first = failures[0]
     if first.ending == EventKind.STOPPED:
         occasion = ", when raftmon stopped it with SIGTERM"
     else:
-        occasion = _describe_last_fault(folder, first.time_ns, zero_ns)
+        occasion = _describe_last_fault(recording, first.time_ns, zero_ns)
     blame = (
         f"your program on {first.instance} ended at {_format_time(first.time_ns, zero_ns)}{occasion}; "
         f"its output is in clients/{first.instance}/stdout.log of the run's folder"
@@ -49,15 +48,15 @@ def _explain_failure(folder: Path, result: Result, zero_ns: int) -> Explanation:
     return Explanation(result.checker, result.sentence, blame, clients, (), (), finding=result.finding)
 
 
-def _explain_conflict(folder: Path, result: Result, zero_ns: int) -> Explanation:
+def _explain_conflict(recording: Recording, result: Result, zero_ns: int) -> Explanation:
     """Explain the first time that a stale holder of a lock acted after its successor had taken over."""
-    tenures = collect_tenures(read_application_events(folder))
-    leases = read_leases(folder)
+    tenures = collect_tenures(recording.applications)
+    leases = read_leases(recording)
     conflict = find_conflicts(tenures)[0]
     stale = conflict.stale
     successor = conflict.successor
 
-    fault = _describe_last_fault(folder, successor.start_ns, zero_ns)
+    fault = _describe_last_fault(recording, successor.start_ns, zero_ns)
     lost = _find_lease_lost_in_queue(conflict, tenures, leases)
     advice = _advise(conflict) if lost is None else _describe_lost_lease(conflict, lost, zero_ns)
     blame = f"{successor.instance} took over at {_format_time(successor.start_ns, zero_ns)}{fault}. {advice}"

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.driver.analysis.applications.events import ApplicationEvent, EventKind
 from raftmon.driver.checkers.lock import Lock
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.applications import ApplicationEvent, EventKind
 
 
 @dataclass(slots=True)

@@ -5,16 +5,14 @@ from __future__ import annotations
 import contextlib
 import sqlite3
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
-from raftmon.driver.analysis.applications.events import read_application_events
 from raftmon.driver.analysis.applications.holders import LockTenure, collect_tenures, find_conflicts
 from raftmon.driver.analysis.messages.milestones import LeaseSpan, find_leases
 from raftmon.driver.analysis.timeline_row import TimelineRow
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted
-from raftmon.monitor.raft.database.reading import open_messages
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import RaftmonError
 
 _LISTED_TENURES = 20
@@ -22,16 +20,16 @@ _DRAWN_BARS = 2_000
 _DRAWN_ACTIONS = 10_000
 
 
-def read_leases(folder: Path) -> list[LeaseSpan]:
+def read_leases(recording: Recording) -> list[LeaseSpan]:
     """Return the leases of a run that had keys, or none if its messages cannot be read."""
-    with contextlib.suppress(RaftmonError, sqlite3.Error), open_messages(folder) as connection:
-        return find_leases(connection)
+    with contextlib.suppress(RaftmonError, sqlite3.Error):
+        return find_leases(recording.messages)
     return []
 
 
-def list_application_lines(folder: Path, *, verbose: bool) -> Iterator[TimelineRow]:
+def list_application_lines(recording: Recording, *, verbose: bool) -> Iterator[TimelineRow]:
     """Yield the applications' rows of the timeline. Unless ``verbose``, only the first tenures are listed."""
-    events = read_application_events(folder)
+    events = recording.applications
     for event in events:
         if event.text:
             yield TimelineRow(event.time_ns, "app", f"{event.instance} {event.text}")
@@ -49,18 +47,18 @@ def list_application_lines(folder: Path, *, verbose: bool) -> Iterator[TimelineR
         yield TimelineRow(conflict.time_ns, "BROKEN", f"two holders: {conflict.describe()}")
 
 
-def build_application_story(folder: Path, began_ns: int, notes: list[str]) -> dict[str, Any]:
-    """Return the bars of ``holders`` and ``leases``, and the ``conflicts``, with times in s since ``began_ns``."""
-    events = read_application_events(folder)
+def build_application_story(recording: Recording, notes: list[str]) -> dict[str, Any]:
+    """Return the bars of ``holders`` and ``leases``, and the ``conflicts``, with times in seconds."""
+    events = recording.applications
     if not events:
         return {}
 
     def to_seconds(time_ns: int | None) -> float | None:
-        return None if time_ns is None else round((time_ns - began_ns) / 1e9, 4)
+        return None if time_ns is None else round((time_ns - recording.zero_ns) / 1e9, 4)
 
     tenures = collect_tenures(events)
     conflicts = find_conflicts(tenures)
-    leases = read_leases(folder)
+    leases = read_leases(recording)
     if max(len(tenures), len(leases)) > _DRAWN_BARS:
         notes.append(f"only the first {_DRAWN_BARS:,} holders and leases are drawn (raftmon timeline -v lists all)")
 

@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from pathlib import Path
 
-from raftmon.driver.analysis.applications.events import ApplicationEvent, EventKind, read_application_events
 from raftmon.driver.analysis.applications.holders import HolderConflict, LockTenure, collect_tenures, find_conflicts
 from raftmon.driver.checkers.base import APPLICATION_NAME, HOLDERS_NAME, Result, Valid
 from raftmon.driver.quantities import counted
+from raftmon.driver.storage.applications import ApplicationEvent, EventKind
+from raftmon.driver.storage.recording import Recording
 
 _SHOWN = 3
 _ENDS = (EventKind.EXITED, EventKind.FAILED, EventKind.KILLED, EventKind.STOPPED, EventKind.TIMED_OUT)
 
 
-def check_applications(folder: Path) -> list[Result]:
+def check_applications(recording: Recording) -> list[Result]:
     """Return the results for the applications of a run, or none if it had no application."""
-    events = read_application_events(folder)
+    events = recording.applications
     if not events:
         return []
     if any(event.kind in (EventKind.HOLDER, EventKind.RELEASED, EventKind.UNREAD) for event in events):

@@ -6,7 +6,6 @@ message with each content is worded.
 
 from __future__ import annotations
 
-import sqlite3
 from operator import itemgetter
 
 import pandas
@@ -14,7 +13,7 @@ import pandas
 from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS, format_row
 from raftmon.driver.analysis.messages.reader import MessageReader
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS
 from raftmon.setup.process.limits import uncollected
 
@@ -38,10 +37,10 @@ _BY_IDS = f"SELECT {MESSAGE_COLUMNS} FROM {_JOINED} WHERE m.id IN (SELECT value 
 
 
 @uncollected()
-def read_frame(record: sqlite3.Connection, folder: RunFolder) -> pandas.DataFrame:
+def read_frame(recording: Recording) -> pandas.DataFrame:
     """Return the messages in recorded order. The columns are in no particular order."""
-    zero_ns = folder.zero_ns()
-    arrivals = Arrivals(record, folder.packets if folder.packets.exists() else None)
+    record, zero_ns = recording.messages, recording.zero_ns
+    arrivals = Arrivals(record, recording.capture)
     may_be_stopped = arrivals.may_be_stopped(None, None, None)  # in an older run, only the capture shows which were
     cursor = record.execute(_WITH_CONTENT, {"zero_ns": zero_ns, "may_be_stopped": may_be_stopped})
     cursor.row_factory = None

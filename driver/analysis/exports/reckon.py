@@ -8,7 +8,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.atomic_write import write_whole
 
 
@@ -50,11 +50,10 @@ def reckon_results(events: Iterable[dict[str, Any]], wall_minus_monotonic_ns: in
     return entries
 
 
-def write_results(folder: RunFolder, target: Path) -> int:
+def write_results(recording: Recording, target: Path) -> int:
     """Write reckon's result file for a run, and return the number of entries. Raises InputError if it fails."""
-    config = folder.read(CONFIG)
-    clock_offset_ns = int(config.get("wall_ns", 0)) - int(config.get("monotonic_ns", 0))
-    with folder.history.open("rb") as lines:
-        entries = reckon_results((orjson.loads(line) for line in lines if line.endswith(b"\n")), clock_offset_ns)
+    offset_ns = recording.wall_offset_ns
+    with recording.folder.history.open("rb") as lines:
+        entries = reckon_results((orjson.loads(line) for line in lines if line.endswith(b"\n")), offset_ns)
     write_whole(target, orjson.dumps(entries))
     return len(entries)

@@ -21,10 +21,11 @@ from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.history import NEVER, OUTCOMES
 from raftmon.driver.storage.output_kinds import has_content
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run, json_objects
-from raftmon.monitor.raft.database.reading import open_messages
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.run_folder import CONFIG, find_run
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.atomic_write import written_whole
+from raftmon.setup.util.json_lines import json_lines
 
 OPERATION_COLUMNS = ("at_s", "latency_ms", "process", "node", "host", "f", "key", "value", "outcome", "error")
 MESSAGE_COLUMNS = (
@@ -44,37 +45,24 @@ TABLES = {"operations": OPERATION_COLUMNS, "messages": MESSAGE_COLUMNS, "events"
 class RunRows:
     """The rows of one run. Raises InputError if the folder's config.json is missing or unreadable."""
 
-    folder: RunFolder
+    recording: Recording
 
     def __post_init__(self) -> None:
-        if not self.folder.read(CONFIG):
-            raise InputError(f"{self.folder.path} has no {CONFIG} that can be read: name a run's folder")
-
-    @property
-    def wall_ns(self) -> int:
-        """Second 0 as Unix time, in ns, or on CLOCK_MONOTONIC if the run did not record its wall time."""
-        config = self.folder.read(CONFIG)
-        wall = config.get("wall_ns")
-        monotonic = config.get("monotonic_ns")
-        if not isinstance(wall, int) or not isinstance(monotonic, int):
-            return self.folder.zero_ns()
-        return wall - monotonic + self.folder.zero_ns()
+        if not self.recording.folder.read(CONFIG):
+            raise InputError(f"{self.recording.folder.path} has no {CONFIG} that can be read: name a run's folder")
 
     def operations(self) -> Iterator[tuple[Any, ...]]:
         """Yield rows of ``OPERATION_COLUMNS`` in the order of their calls, none if there is no history."""
-        if not self.folder.history.exists():
+        if not self.recording.folder.history.exists():
             return
-
-        from raftmon.driver.histories.readers.formats import read_history  # slow to import, and messages need none
-
-        columns = read_history(self.folder.path).columns
-        began_ns = self.folder.zero_ns()
+        columns = self.recording.history.columns
+        zero_ns = self.recording.zero_ns
         for row in range(len(columns)):
             call_ns = int(columns.call_ns[row])
             return_ns = int(columns.return_ns[row])
             node, host = columns.places[int(columns.place[row])]
             yield (
-                (call_ns - began_ns) / 1e9,
+                (call_ns - zero_ns) / 1e9,
                 None if return_ns == NEVER else (return_ns - call_ns) / 1e6,
                 int(columns.process[row]),
                 node,
@@ -88,23 +76,19 @@ class RunRows:
 
     def messages(self) -> Iterator[tuple[Any, ...]]:
         """Yield rows of ``MESSAGE_COLUMNS`` in recorded order. Raises RaftmonError if the database cannot be read."""
-        if not self.folder.messages.exists():
-            return
-        with _read_messages(self.folder) as record:
-            began_ns = self.folder.zero_ns()
+        with _read_messages(self.recording) as record:
+            zero_ns = self.recording.zero_ns
             query = f"SELECT time_ns, {', '.join(MESSAGE_COLUMNS[1:])} FROM messages ORDER BY id"
             for time_ns, *rest in record.execute(query):
-                yield ((time_ns - began_ns) / 1e9, *rest)
+                yield ((time_ns - zero_ns) / 1e9, *rest)
 
     def events(self) -> Iterator[tuple[Any, ...]]:
         """Yield rows of ``EVENT_COLUMNS`` from events.jsonl. Lines that are incomplete or have no time are left out."""
-        began_ns = self.folder.zero_ns()
-        if not self.folder.events.exists():
-            return
-        for event in json_objects(self.folder.events.read_bytes().splitlines()):
+        zero_ns = self.recording.zero_ns
+        for event in json_lines(self.recording.folder.events):
             if not isinstance(event.get("time_ns"), int):
                 continue
-            at_s = (event.pop("time_ns") - began_ns) / 1e9
+            at_s = (event.pop("time_ns") - zero_ns) / 1e9
             columns = [text_of(event.pop(name, None)) for name in ("component", "event", "node", "sentence")]
             yield (at_s, *columns, orjson.dumps(event).decode())
 
@@ -120,7 +104,7 @@ class RunRows:
 
     def faults(self) -> Iterator[tuple[int, dict[str, Any], int]]:
         """Yield (number from 1, row of results.json, end in ns) for each started fault. The run's end ends all."""
-        results = self.folder.results()
+        results = self.recording.folder.results()
         for number, fault in enumerate(results.get("faults") or [], 1):
             if (start_ns := in_force_ns(fault)) is not None:
                 end_ns = fault.get("stop_ns") or results.get("ended_ns") or start_ns
@@ -128,13 +112,12 @@ class RunRows:
 
 
 @contextlib.contextmanager
-def _read_messages(folder: RunFolder) -> Iterator[sqlite3.Connection]:
-    """Open a run's messages for a block. Raises RaftmonError if they cannot be read."""
+def _read_messages(recording: Recording) -> Iterator[sqlite3.Connection]:
+    """Yield a run's messages to a block. Raises RaftmonError if they cannot be read."""
     try:
-        with open_messages(folder.messages) as record:
-            yield record
+        yield recording.messages
     except sqlite3.Error as error:
-        raise RaftmonError(f"{folder.messages} cannot be read: {error}") from error
+        raise RaftmonError(f"{recording.database} cannot be read: {error}") from error
 
 
 def text_of(value: Any) -> str | None:
@@ -232,17 +215,17 @@ class LoadedRun:
     @property
     def rows(self) -> RunRows:
         """The run's rows as plain values."""
-        return RunRows(RunFolder(self.path))
+        return RunRows(Recording.open(self.path))
 
     @property
     def results(self) -> dict[str, Any]:
         """The content of results.json."""
-        return dict(self.rows.folder.results())
+        return dict(self.rows.recording.folder.results())
 
     @property
     def config(self) -> dict[str, Any]:
         """The run's configuration."""
-        return self.rows.folder.config
+        return self.rows.recording.folder.config
 
     @property
     def verdict(self) -> str:
@@ -266,14 +249,14 @@ class LoadedRun:
         """
         pandas = _import_pandas()
         columns = list(dict.fromkeys((*MESSAGE_COLUMNS, *CSV_COLUMNS)))
-        folder = self.rows.folder
-        if not folder.messages.exists():
+        recording = self.rows.recording
+        if not recording.database.exists():
             return pandas.DataFrame([], columns=columns)
 
         from raftmon.driver.analysis.exports.message_frame import read_frame  # it needs pandas
 
-        with _read_messages(folder) as record:
-            return read_frame(record, folder)[columns]
+        with _read_messages(recording):
+            return read_frame(recording)[columns]
 
     @cached_property
     def events(self) -> Any:

@@ -124,7 +124,7 @@ def _add_durations(slices: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
 
 def _fault_events(rows: RunRows) -> Iterator[dict[str, Any]]:
     """Yield a track for each fault, with one slice (phase "X", in µs) for its duration."""
-    began_ns = rows.folder.zero_ns()
+    began_ns = rows.recording.zero_ns
     for number, fault, stop_ns in rows.faults():
         yield _name_track(FAULTS, number, str(fault.get("name")))
         yield {
@@ -203,11 +203,10 @@ def _tags(attributes: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 def otlp(rows: RunRows) -> dict[str, Any]:
     """Return the run as an ExportTraceServiceRequest, in its JSON encoding."""
-    config = rows.folder.config
     resource = {
-        "service.name": f"raftmon {config.get('system', '')}".strip(),
-        "raftmon.run": str(rows.folder.path),
-        "raftmon.verdict": str(rows.folder.results().get("valid", "unknown")),
+        "service.name": f"raftmon {rows.recording.settings.system}".strip(),
+        "raftmon.run": str(rows.recording.folder.path),
+        "raftmon.verdict": str(rows.recording.folder.results().get("valid", "unknown")),
     }
     return {
         "resourceSpans": [
@@ -221,11 +220,11 @@ def otlp(rows: RunRows) -> dict[str, Any]:
 
 def _spans(rows: RunRows) -> Iterator[dict[str, Any]]:
     """Yield the run as an OTLP root span, and each fault and operation as its child. Times are Unix ns."""
-    trace = hashlib.sha256(str(rows.folder.path.name).encode()).hexdigest()[:32]
+    trace = hashlib.sha256(str(rows.recording.folder.path.name).encode()).hexdigest()[:32]
     root = _make_span_id(trace, "run")
-    wall_ns = rows.wall_ns
-    began_ns = rows.folder.zero_ns()
-    ended_ns = rows.folder.results().get("ended_ns") or began_ns
+    began_ns = rows.recording.zero_ns
+    wall_ns = began_ns + rows.recording.wall_offset_ns
+    ended_ns = rows.recording.folder.results().get("ended_ns") or began_ns
     wall_end_ns = wall_ns + ended_ns - began_ns
     yield _span(
         trace, root, parent="", name="run", kind=_INTERNAL, start_ns=wall_ns, stop_ns=wall_end_ns, attributes={}

@@ -95,7 +95,9 @@ def list_conclusions(
     conclusions = [Conclusion(RUN, Valid.UNKNOWN, problem, RUN) for problem in list_run_problems(results)]
     conclusions += _read_checkers(results, run_verdict)
     if folder is not None:
-        conclusions += [Conclusion(CRASH, None, crash) for crash in list_crashes(folder, results.get("deaths", ()))]
+        conclusions += [
+            Conclusion(CRASH, None, crash) for crash in list_crashes(Recording(folder), results.get("deaths", ()))
+        ]
     for note in results.get("notes", ()):
         topic = note["topic"]
         conclusions.append(Conclusion(topic, None, note["text"].removeprefix(f"{topic}: ")))

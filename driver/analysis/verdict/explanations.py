@@ -28,9 +28,9 @@ def explain_anomalies(
     calls = history.columns.call_ns
     zero_ns = began_ns or (int(calls.min()) if len(calls) else 0)
     together = recall_raft(Recording(folder)).overlaps if any(result.valid is Valid.NO for result in results) else ()
-    explanations = explain_results(folder.path, results, history, store_words(folder), zero_ns, together)
+    explanations = explain_results(Recording(folder), results, history, store_words(folder), zero_ns, together)
     for position, explanation in enumerate(explanations):
-        if explanation.checker == RECOVERY and (crashes := list_crashes(folder)):
+        if explanation.checker == RECOVERY and (crashes := list_crashes(Recording(folder))):
             explanations[position] = replace(explanation, blame="; ".join(crashes))
 
     # Beside any other anomaly, a read that seems stale may show a lost write.

@@ -27,6 +27,7 @@ from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
 from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
 from raftmon.driver.checkers.supported_operations import PerKey, explaining
 from raftmon.driver.histories.history import History
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 
 
@@ -115,7 +116,7 @@ def _check_run_files(history: History, workload: str, config: CheckConfig) -> li
         *read_kept_results(folder, ABOUT_NODES),
         *read_kept_results(folder, [EXPERIMENT]),
     ]
-    results += check_applications(folder.path)
+    results += check_applications(Recording(folder))
     if not config.checkers:
         results += wire_results(folder, history, workload)
         results += stores_result(folder, list(read_run_config(history).nodes))

@@ -114,12 +114,12 @@ def judge_run(folder: RunFolder, facts: RunFacts, *, trusted: bool = True) -> Re
 
 def add_application_verdict(folder: RunFolder, cluster: Results, left_out: Sequence[str] = ()) -> Results:
     """Return the results of the cluster together with those of the user's applications, if the run had any."""
-    results = [result for result in check_applications(folder.path) if result.checker not in left_out]
+    results = [result for result in check_applications(Recording(folder)) if result.checker not in left_out]
     if not results:
         return cluster
 
     valid = combine(results)
-    explanations = explain_applications(folder.path, results, cluster.facts.began_ns or 0)
+    explanations = explain_applications(Recording(folder), results, cluster.facts.began_ns or 0)
     return replace(
         cluster,
         valid=min(valid, cluster.valid, key=BY_GRAVITY.index),  # the worse one
@@ -183,7 +183,7 @@ def judge_cluster(folder: RunFolder, facts: RunFacts, *, trusted: bool = True) -
         explanation.to_json() for explanation in explain_anomalies(folder, explainable, history, facts.began_ns)
     ]
     notes += note_documented(config.get("system", ""), history, explanations)
-    notes += note_known_crashes(config, list_crashes(folder, facts.deaths))
+    notes += note_known_crashes(config, list_crashes(Recording(folder), facts.deaths))
     unsent = describe_unsent(facts.clients, config, is_disturbed=bool(disturbed))
     return Results(
         valid=valid,
@@ -218,7 +218,7 @@ def check_nodes(folder: RunFolder, history: History, facts: RunFacts, monitor: C
     removed_ns = _find_first_removal_ns(folder.messages)
     raft = _replicates_by_raft(folder.messages)
     return [
-        *recovery_result(facts, plan, monitor, log, tampered(folder.path), removed_ns),
+        *recovery_result(facts, plan, monitor, log, tampered(Recording(folder)), removed_ns),
         *majority_result(history, plan, monitor, log, raft=raft, removed_ns=removed_ns),
     ]
 
@@ -259,9 +259,9 @@ def explain_run(folder: RunFolder, *, trusted: bool = False) -> list[Explanation
     nodes = list(folder.read(CONFIG).get("nodes") or ())
     results = run_checkers(folder, history, folder.config.get("workload", "register"), nodes, trusted=trusted)
     of_cluster = select_results(results + read_kept_results(folder, ABOUT_NODES), test)
-    of_applications = select_results(check_applications(folder.path), test)
+    of_applications = select_results(check_applications(Recording(folder)), test)
     return [
         *explain_test(test),
-        *explain_anomalies(folder, of_cluster, history, folder.began_ns()),
-        *explain_applications(folder.path, of_applications, folder.zero_ns()),
+        *explain_anomalies(folder, of_cluster, history, Recording(folder).began_ns),
+        *explain_applications(Recording(folder), of_applications, Recording(folder).zero_ns),
     ]

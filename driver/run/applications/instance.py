@@ -11,10 +11,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.analysis.applications.events import SHOWN_CHARACTERS, ApplicationEvent, EventKind, parse_report
+from raftmon.driver.analysis.applications.reports import SHOWN_CHARACTERS, parse_report
 from raftmon.driver.run.applications.journal import ApplicationJournal
 from raftmon.driver.run.applications.output import TimedLineReader
 from raftmon.driver.run.applications.users import UnixUser, prepare_launcher
+from raftmon.driver.storage.applications import ApplicationEvent, EventKind
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.node import NodeProcess, Popen
 from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument

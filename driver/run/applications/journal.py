@@ -8,7 +8,7 @@ from pathlib import Path
 
 import orjson
 
-from raftmon.driver.analysis.applications.events import APPLICATIONS, FORMAT, ApplicationEvent, EventKind
+from raftmon.driver.storage.applications import APPLICATIONS, FORMAT, ApplicationEvent, EventKind
 
 MOST_REPORTS = 500_000
 _REPORTS = (EventKind.HOLDER, EventKind.RELEASED, EventKind.UNREAD)

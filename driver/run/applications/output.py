@@ -10,7 +10,7 @@ import os
 import select
 import time
 
-from raftmon.driver.analysis.applications.events import LineTimes
+from raftmon.driver.analysis.applications.reports import LineTimes
 from raftmon.setup.util.wall_clock import WallClock
 
 _POLL_MS = 10

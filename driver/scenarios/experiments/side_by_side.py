@@ -14,7 +14,6 @@ import numpy as np
 from raftmon.adapters.registry import system_kind
 from raftmon.driver.analysis.account.reading import require_raft
 from raftmon.driver.histories.outages import answer_times
-from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, TIMERS_OF_2021
 from raftmon.driver.storage.older_runs.config import FORMER_COMPARED_FAULTS
 from raftmon.driver.storage.recording import Recording
@@ -133,7 +132,8 @@ def read_run(folder: RunFolder, system: str) -> ComparedRun:
 
 
 def _read_course(folder: RunFolder) -> Course:
-    began_ns = folder.zero_ns()
+    recording = Recording(folder)
+    began_ns = recording.zero_ns
     duration_s = folder.config["duration_s"]
 
     def to_seconds(time_ns: int | None) -> float:
@@ -150,8 +150,8 @@ def _read_course(folder: RunFolder) -> Course:
             faults_s.append((to_seconds(fault["in_force_ns"]), to_seconds(fault["stop_ns"])))
 
     bins = min(_MOST_BINS, round(duration_s / _SHORTEST_BIN_S))
-    answers, _ = np.histogram((answer_times(read_history(folder.path)) - began_ns) / 1e9, bins, (0, duration_s))
-    raft = require_raft(Recording(folder))
+    answers, _ = np.histogram((answer_times(recording.history) - began_ns) / 1e9, bins, (0, duration_s))
+    raft = require_raft(recording)
     lost = [each.candidacy for each in raft.elections if each.victory is None and each.candidacy.group == raft.group]
     return Course(
         duration_s=duration_s,

@@ -12,6 +12,7 @@ from raftmon.driver.run.faults.schedule import schedule_text
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import options_of, replayed
 from raftmon.driver.search.faults.recorded import recorded_faults, with_nth_trigger
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.driver.trials.oracle import SPARE_S
 from raftmon.driver.trials.single_run import RunRow, run_or_raise
@@ -49,7 +50,7 @@ def replay_run(
 
     row = run_or_raise(options_of(config), store, timeout_s=config.duration_s + SPARE_S)
     assert row.path is not None
-    return RunReplay(row, config.faults, how, differences(folder, RunFolder(Path(row.path))))
+    return RunReplay(row, config.faults, how, differences(Recording(folder), Recording.open(Path(row.path))))
 
 
 def _add_message_triggers(folder: RunFolder, config: RunConfig) -> RunConfig | None:

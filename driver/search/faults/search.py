@@ -27,6 +27,7 @@ from raftmon.driver.search.faults.generator import FaultGenerator, Schedule
 from raftmon.driver.search.faults.scenario_file import scenario_text
 from raftmon.driver.search.incidents import NOT_RECOVERED, SearchIncident
 from raftmon.driver.storage.crashes import list_crashes
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.oracle import Oracle
 from raftmon.driver.trials.pool import WorkerPool
@@ -154,7 +155,7 @@ class FaultSearch(Search[FaultCase, FaultTrialResult]):
 
     def _say_crashes(self, result: FaultTrialResult) -> None:
         if result.cluster is not None:
-            for crash in list_crashes(RunFolder(Path(result.cluster))):
+            for crash in list_crashes(Recording.open(Path(result.cluster))):
                 self.say(f"      crash: {crash}")
 
     def _say_trial(self, trial: Trial[FaultCase, FaultTrialResult], new_states: int) -> None:

@@ -26,6 +26,7 @@ from raftmon.driver.search.messages.search import FixedSchedule, MessageSearch
 from raftmon.driver.search.messages.steps import parse_steps
 from raftmon.driver.search.messages.systems import make_spec, searched_system
 from raftmon.driver.storage.crashes import list_crashes
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.sandbox_worker import SandboxWorker
 from raftmon.driver.trials.worker import Say, Worker, WorkerSite
@@ -58,7 +59,7 @@ class MessageWorker(Worker[ClusterRequest, ClusterResult]):
         with nodes_in_memory(folder, keep=True):
             result = self._execute_in_sandbox(request, spec, folder, say)
             result.incidents = self._list_incidents(result, folder)
-            crashes = [] if self._site.remote else list_crashes(folder)
+            crashes = [] if self._site.remote else list_crashes(Recording(folder))
             for crash in crashes[:_SHOWN_CRASHES]:
                 say(f"crash: {crash}")
             if crashes or result.incidents or result.broke_rule:

@@ -8,6 +8,7 @@ import pytest
 from raftmon.driver.analysis.run_diff import differences, first_difference, likeliest_naming
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.search.faults.recorded import trigger_variants, with_nth_trigger
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.raft.database.store import MessageStore
 from tests.monitor.raft.wire import message
@@ -16,14 +17,14 @@ ELECTION = [("MsgVote", "n1", "n2"), ("MsgVote", "n1", "n3"), ("MsgVoteResp", "n
 RESULT: dict[str, Any] = {"valid": "valid", "checkers": {"register": {"valid": "valid"}}, "faults": [], "began_ns": 0}
 
 
-def run(store: Path, messages: list[tuple[str, str, str]], results: dict[str, Any] = RESULT) -> RunFolder:
+def run(store: Path, messages: list[tuple[str, str, str]], results: dict[str, Any] = RESULT) -> Recording:
     folder = RunFolder.create(store, "x")
     record = MessageStore(folder.path / "messages.sqlite")
     for number, (kind, source, target) in enumerate(messages, 1):
         record.add(message(kind, source, target, 2, at_ms=100 * number, packet=number))
     record.flush()
     folder.save(RESULTS, results)
-    return folder
+    return Recording(folder)
 
 
 def renamed(messages: list[tuple[str, str, str]], names: dict[str, str]) -> list[tuple[str, str, str]]:
@@ -75,9 +76,9 @@ def test_a_fault_waits_for_the_rare_message_before_it_or_counts_appends(tmp_path
     folder = run(tmp_path, [*appends[:2], ("MsgVote", "n2", "n3"), *appends])
     fault = PlannedFault("halves", 0.3, 1.3)
     row = {"start_ns": 450_000_000}
-    found = [one.when for one in trigger_variants(folder, fault, row)]
+    found = [one.when for one in trigger_variants(folder.folder, fault, row)]
     assert found == ["n2->n3 MsgVote", "n1->n2 MsgApp"]
-    assert all(one.stop_s == 1.0 for one in trigger_variants(folder, fault, row))
+    assert all(one.stop_s == 1.0 for one in trigger_variants(folder.folder, fault, row))
     assert with_nth_trigger(folder, fault, row, 0).when == "MsgVote"
     assert with_nth_trigger(folder, fault, {"start_ns": 5_000_000_000}, 0) is None  # nothing of late
     assert with_nth_trigger(folder, fault, {"start_ns": 250_000_000}, 150_000_000).when == "MsgApp"

@@ -131,7 +131,7 @@ def test_a_run_that_announced_no_workload_counts_from_the_first_call_in_every_co
     assert json.loads(_call_json(run, "--stats"))["zero_ns"] == first_call_ns
     assert main(["timeline", str(run)]) == 0
     assert "+0.000 s  fault   fault started: kill-one" in capsys.readouterr().out
-    assert RunFolder(run).zero_ns() == first_call_ns
+    assert Recording.open(run).zero_ns == first_call_ns
     assert unpack_column(build_inspection(Recording.open(run))["messages"]["messages"], "microseconds")[0] == -300_000
 
 

@@ -18,6 +18,7 @@ from raftmon.driver.analysis.exports.reckon import write_results
 from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import COMMANDS, command_module
 from raftmon.driver.scenarios.experiments.svg import draw_document
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.trials.sweep import csv_text, junit, write_parquet
 from raftmon.examples import recording
 from tests.support.command_line import raftmon
@@ -165,7 +166,7 @@ def test_an_empty_file_and_an_earlier_output_are_replaced(run, line):
 
 
 def test_the_other_outputs_are_of_their_own_kind(run, tmp_path):
-    write_results(run, tmp_path / "results")
+    write_results(Recording(run), tmp_path / "results")
     for output, content in {
         "reckon --result-location": (tmp_path / "results").read_bytes(),
         "sweep --csv": csv_text([]).encode(),

@@ -8,6 +8,7 @@ import pytest
 
 from raftmon.driver.analysis.exports.archive import unpack
 from raftmon.driver.cli import main
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from tests.tools.recording import ARCHIVE
 
@@ -32,7 +33,7 @@ def ask(run, capsys):
 
 def find_zero_s(run):
     plan = RunFolder(run).read("config.json")
-    return (plan["wall_ns"] - plan["monotonic_ns"] + RunFolder(run).began_ns()) / 1e9
+    return (plan["wall_ns"] - plan["monotonic_ns"] + Recording.open(run).began_ns) / 1e9
 
 
 def test_every_line_of_etcd_stands_at_its_own_time(run, ask):

@@ -3,6 +3,7 @@ from __future__ import annotations
 import orjson
 
 from raftmon.driver.analysis.exports.reckon import reckon_results, write_results
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 
 EVENTS = [
@@ -35,7 +36,7 @@ def test_the_file_is_a_json_list_beside_the_run(tmp_path):
     folder = RunFolder.create(tmp_path / "store", "run")
     folder.save(CONFIG, {"monotonic_ns": 0, "wall_ns": 7_000_000_000})
     folder.history.write_bytes(b"".join(orjson.dumps(event) + b"\n" for event in EVENTS) + b'{"time_ns": 80, "pro')
-    assert write_results(folder, tmp_path / "test.res") == 2
+    assert write_results(Recording(folder), tmp_path / "test.res") == 2
     entries = orjson.loads((tmp_path / "test.res").read_bytes())
     assert [entry["result"] for entry in entries] == ["Success", "DEADLINE_EXCEEDED"]
     assert entries[0]["t_submitted"] == 7.00000001

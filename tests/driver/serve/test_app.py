@@ -12,6 +12,7 @@ from raftmon.driver.analysis.exports.tables import RunRows
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.serve.app import application
 from raftmon.driver.serve.query import ask
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.setup.errors import InputError
@@ -261,7 +262,7 @@ def test_a_question_that_is_none_is_refused_and_changes_nothing(store: Path, sql
     run = made(store, "one")
     before = (run.path / "messages.sqlite").read_bytes()
     with pytest.raises(InputError, match="cannot be answered"):
-        ask(RunRows(run), sql)
+        ask(RunRows(Recording(run)), sql)
     assert (run.path / "messages.sqlite").read_bytes() == before
 
 
@@ -271,7 +272,7 @@ def test_a_question_that_is_none_is_refused_and_changes_nothing(store: Path, sql
 )
 def test_a_question_takes_no_more_memory_than_it_may(store: Path, sql: str) -> None:
     with pytest.raises(InputError, match="more than 256 MB"):
-        ask(RunRows(made(store, "one")), sql)
+        ask(RunRows(Recording(made(store, "one"))), sql)
 
 
 @pytest.mark.slow
@@ -301,7 +302,7 @@ def test_links_out_of_a_run_are_not_followed(store: Path, name: str) -> None:
 @pytest.mark.slow
 def test_too_many_rows_are_cut_and_said(store: Path) -> None:
     sql = "WITH RECURSIVE x(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM x WHERE n < 5000) SELECT n FROM x"
-    answer = ask(RunRows(made(store, "one")), sql)
+    answer = ask(RunRows(Recording(made(store, "one"))), sql)
     assert len(answer.rows) == 1000
     assert answer.more
 

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from raftmon.driver.storage.node_logs import NodeLogs
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import ClockShifted, FaultHealed, FaultStarted, NodeDied, NodeStarted, WorkloadEnded
 
@@ -28,7 +29,7 @@ def read(tmp_path):
         folder = RunFolder(tmp_path)
         (folder.node("n1") / "stdout.log").write_text("\n".join([MARK, *lines]))
         read.warnings = []
-        read.entries = list(NodeLogs(folder, lambda _path, text: read.warnings.append(text)).read("n1"))
+        read.entries = list(NodeLogs(Recording(folder), lambda _path, text: read.warnings.append(text)).read("n1"))
         return " ".join(f"{'~' * (not each.moment.is_exact)}{each.moment.time_ns / S:.4g}" for each in read.entries)
 
     return read

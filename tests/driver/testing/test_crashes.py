@@ -8,6 +8,7 @@ from raftmon.driver.cli import main
 from raftmon.driver.run.cluster import lifecycle
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
 from raftmon.driver.storage.crashes import list_crashes
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing import observed_cluster
 from raftmon.setup.errors import InputError
@@ -66,7 +67,7 @@ def test_only_the_known_crash_of_a_removed_member_is_borne(
 
     assert bool(cluster.crashes()) == counts
     assert [bug.name for bug, _ in cluster.take_parting_crashes()] == ([] if counts else ["etcd-21966"])
-    (sentence,) = list_crashes(cluster.folder)
+    (sentence,) = list_crashes(Recording(cluster.folder))
     assert sentence.endswith(f"{last_word} (log: {log})")
     assert last_word in log.read_text()
 

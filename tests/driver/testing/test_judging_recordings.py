@@ -16,6 +16,7 @@ from raftmon.driver.checkers.base import Valid, combine
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.older_runs.results import upgrade_results
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.stored_results import TestRow as Row
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.driver.testing.judging import judge_test
@@ -116,7 +117,7 @@ def test_seconds_count_from_the_first_operation_and_idle_clients_have_no_outage(
     run.facts.ended_ns += 5 * 10**9
     run.edit("config.json", lambda plan: plan["config"].pop("duration_s"))
     judge(run)
-    assert run.folder.began_ns() == history.columns.call_ns.min()
+    assert Recording(run.folder).began_ns == history.columns.call_ns.min()
 
     for shift_ns in range(0, 1_000_000, 250_000):  # the start of an outage is rounded to a millisecond
         run.facts.began_ns += shift_ns

@@ -6,17 +6,12 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.analysis.applications import causes
-from raftmon.driver.analysis.applications.events import (
-    APPLICATIONS,
-    ApplicationEvent,
-    EventKind,
-    LineTimes,
-    parse_report,
-)
+from raftmon.driver.analysis.applications.reports import LineTimes, parse_report
 from raftmon.driver.analysis.applications.timeline import list_application_lines
 from raftmon.driver.analysis.applications.verdict import check_applications, check_holders
 from raftmon.driver.analysis.messages.milestones import LeaseSpan
 from raftmon.driver.analysis.report.report import write_report
+from raftmon.driver.storage.applications import APPLICATIONS, ApplicationEvent, EventKind
 from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
 from tests.support.browsing import browser
@@ -99,21 +94,23 @@ def test_a_step_of_the_wall_clock_does_not_move_since_to_a_later_time(step_s):
 
 
 def test_the_stored_sample_keeps_its_verdict():
-    assert [result.valid for result in check_applications(SAMPLE)] == ["valid", "invalid"]
-    broken = [row.text for row in list_application_lines(SAMPLE, verbose=False) if row.origin == "BROKEN"]
+    assert [result.valid for result in check_applications(Recording.open(SAMPLE))] == ["valid", "invalid"]
+    broken = [
+        row.text for row in list_application_lines(Recording.open(SAMPLE), verbose=False) if row.origin == "BROKEN"
+    ]
     assert broken == ["two holders: c2 (token 2) acted as the holder of ledger 4.215 s after c1 (token 7) took over"]
 
 
 def test_a_truncated_file_is_unknown(tmp_path):
     lines = (SAMPLE / APPLICATIONS).read_text().splitlines()
     (tmp_path / APPLICATIONS).write_text("\n".join(lines[:7])[:-5])
-    assert [result.valid for result in check_applications(tmp_path)] == ["unknown", "unknown"]
+    assert [result.valid for result in check_applications(Recording.open(tmp_path))] == ["unknown", "unknown"]
 
 
 def test_a_newer_format_is_refused(tmp_path):
     (tmp_path / APPLICATIONS).write_text('{"format":2}\n')
     with pytest.raises(InputError, match="format 2"):
-        check_applications(tmp_path)
+        check_applications(Recording.open(tmp_path))
 
 
 @pytest.mark.browser
@@ -159,10 +156,10 @@ def test_two_holders_are_blamed_on_a_revocation_if_one_won_after_it(tmp_path, mo
         for number, (key, start_s, stop_s) in enumerate(leases)
     ]
     events = parse_script(script)
-    monkeypatch.setattr(causes, "read_application_events", lambda _folder: events)
+    monkeypatch.setattr(Recording, "applications", events)
     monkeypatch.setattr(causes, "read_leases", lambda _folder: spans)
 
-    (explanation,) = causes.explain_applications(tmp_path, [check_holders(events)], 0)
+    (explanation,) = causes.explain_applications(Recording.open(tmp_path), [check_holders(events)], 0)
     assert cause in explanation.blame
 
 

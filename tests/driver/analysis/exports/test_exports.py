@@ -19,6 +19,7 @@ from raftmon.driver.analysis.exports.archive import pack, unpack
 from raftmon.driver.analysis.exports.tables import TABLES, RunRows
 from raftmon.driver.analysis.exports.traces import jaeger, otlp, trace_events, write_perfetto
 from raftmon.driver.cli import main
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.database.store import MessageStore
@@ -64,7 +65,7 @@ def folder(tmp_path: Path) -> RunFolder:
 
 
 def test_rows_have_one_zero_and_every_column(folder: RunFolder) -> None:
-    rows = RunRows(folder)
+    rows = RunRows(Recording(folder))
     for name, columns in TABLES.items():
         assert all(len(row) == len(columns) for row in rows.table(name))
     first, second = rows.operations()
@@ -80,13 +81,13 @@ def test_csv_and_parquet_hold_the_same(folder: RunFolder, tmp_path: Path, capsys
     for name, columns in TABLES.items():
         rows = list(csv.reader(io.StringIO((tmp_path / "csv" / f"{name}.csv").read_text())))
         assert tuple(rows[0]) == columns
-        assert len(rows) - 1 == len(list(RunRows(folder).table(name)))
+        assert len(rows) - 1 == len(list(RunRows(Recording(folder)).table(name)))
     assert main(["export", str(folder.path), "--csv", str(tmp_path / "csv")]) == 64  # nothing is overwritten
     assert "exists" in capsys.readouterr().err
     parquet = pytest.importorskip("pyarrow.parquet")
     assert main(["export", str(folder.path), "--parquet", str(tmp_path / "parquet")]) == 0
     table = parquet.read_table(tmp_path / "parquet" / "operations.parquet")
-    assert table.column("value").to_pylist() == [row[7] for row in RunRows(folder).operations()]
+    assert table.column("value").to_pylist() == [row[7] for row in RunRows(Recording(folder)).operations()]
 
 
 def test_a_spreadsheet_calculates_nothing_that_a_client_wrote(folder: RunFolder, tmp_path: Path) -> None:
@@ -102,7 +103,7 @@ def test_a_spreadsheet_calculates_nothing_that_a_client_wrote(folder: RunFolder,
 
 
 def test_a_dropped_message_has_no_arrow_in_the_trace(folder: RunFolder, tmp_path: Path) -> None:
-    rows = RunRows(folder)
+    rows = RunRows(Recording(folder))
     events = list(trace_events(rows, rows.records("messages")))
     flows = [one for one in events if one["ph"] in "sf"]
     assert [(one["ph"], one["name"]) for one in flows] == [("s", "MsgVote"), ("f", "MsgVote")]
@@ -129,7 +130,7 @@ def test_no_two_messages_overlap_on_the_track_of_a_node(tmp_path: Path) -> None:
         ends = ("n1", "n2") if packet % 2 else ("n2", "n1")
         record.add(message("MsgApp", *ends, 3, at_ms=at_us / 1000, packet=packet), None, True)
     record.flush()
-    rows = RunRows(folder)
+    rows = RunRows(Recording(folder))
     slices = [one for one in trace_events(rows, rows.records("messages")) if one["ph"] == "X"]
     assert len(slices) == 2 * len(times_us)
     for track in {one["tid"] for one in slices}:
@@ -140,7 +141,7 @@ def test_no_two_messages_overlap_on_the_track_of_a_node(tmp_path: Path) -> None:
 
 
 def test_spans_are_children_of_the_run_on_unix_time(folder: RunFolder) -> None:
-    (resource,) = otlp(RunRows(folder))["resourceSpans"]
+    (resource,) = otlp(RunRows(Recording(folder)))["resourceSpans"]
     spans = resource["scopeSpans"][0]["spans"]
     root = spans[0]
     assert {one["parentSpanId"] for one in spans[1:]} == {root["spanId"]}
@@ -152,8 +153,8 @@ def test_spans_are_children_of_the_run_on_unix_time(folder: RunFolder) -> None:
 
 
 def test_jaegers_form_has_the_same_spans_in_microseconds(folder: RunFolder, tmp_path: Path) -> None:
-    spans = otlp(RunRows(folder))["resourceSpans"][0]["scopeSpans"][0]["spans"]
-    (trace,) = jaeger(RunRows(folder))["data"]
+    spans = otlp(RunRows(Recording(folder)))["resourceSpans"][0]["scopeSpans"][0]["spans"]
+    (trace,) = jaeger(RunRows(Recording(folder)))["data"]
     assert [one["spanID"] for one in trace["spans"]] == [one["spanId"] for one in spans]
     assert {one["processID"] for one in trace["spans"]} == set(trace["processes"])
     root, *others = trace["spans"]

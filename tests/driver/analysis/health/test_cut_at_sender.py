@@ -22,7 +22,7 @@ def folder(tmp_path):
 
 def test_messages_of_a_stream_that_resumes_late_do_not_prolong_a_leadership(folder):
     (step_down,) = (change for change in recall_raft(Recording(folder)).roles if change.node == "n1" and change.ends)
-    assert step_down.earliest_ns <= folder.began_ns() + STEP_DOWN_NS <= step_down.latest_ns
+    assert step_down.earliest_ns <= Recording(folder).began_ns + STEP_DOWN_NS <= step_down.latest_ns
 
 
 def test_resets_of_the_abandoned_connections_are_no_symptom(folder, monkeypatch):

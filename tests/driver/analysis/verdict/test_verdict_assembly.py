@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.analysis.applications.events import APPLICATIONS
 from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.base import Valid
+from raftmon.driver.storage.applications import APPLICATIONS
 from raftmon.driver.storage.run_folder import find_run
 
 TESTS = Path(__file__).parents[3]

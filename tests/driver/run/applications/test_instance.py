@@ -14,6 +14,7 @@ from raftmon.driver.run.applications.commands import parse_command
 from raftmon.driver.run.applications.group import ApplicationGroup
 from raftmon.driver.run.applications.instance import InstanceSpec
 from raftmon.driver.run.applications.output import TimedLineReader
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
 from raftmon.testing import eventually
 
@@ -40,7 +41,7 @@ def spawn(group, script, **options):
 )
 def test_the_exit_status_decides(group, tmp_path, script, check, verdict, text):
     spawn(group, script, check=check).wait()
-    (result,) = check_applications(tmp_path)
+    (result,) = check_applications(Recording.open(tmp_path))
     assert result.valid == verdict
     assert text in result.sentence
 
@@ -56,7 +57,7 @@ def test_signals_of_raftmon_are_not_failures(group, tmp_path, timed_out, verdict
     application.pause()
     assert psutil.Process(application.pids[0]).status() == psutil.STATUS_STOPPED
     group.stop(timed_out=timed_out)
-    assert check_applications(tmp_path)[0].valid == verdict
+    assert check_applications(Recording.open(tmp_path))[0].valid == verdict
 
 
 def test_too_many_reports_are_unknown(group, tmp_path, monkeypatch):
@@ -64,7 +65,7 @@ def test_too_many_reports_are_unknown(group, tmp_path, monkeypatch):
     application = spawn(group, "yes raftmon: holder x | head -9")
     application.wait()
     assert application.actions == 3
-    assert check_applications(tmp_path)[1].valid == "unknown"
+    assert check_applications(Recording.open(tmp_path))[1].valid == "unknown"
 
 
 def test_the_interval_of_a_line_contains_its_first_byte():
@@ -106,5 +107,5 @@ def test_a_failure_at_the_stop_is_put_down_to_the_stop(group, tmp_path):
     application = spawn(group, "trap 'exit 1' TERM; echo ready; while :; do sleep 0.1; done")
     eventually(lambda: "ready" in application.output(), "the trap")
     application.stop()
-    (explanation,) = explain_applications(tmp_path, check_applications(tmp_path), 0)
+    (explanation,) = explain_applications(Recording.open(tmp_path), check_applications(Recording.open(tmp_path)), 0)
     assert "when raftmon stopped it with SIGTERM" in explanation.blame

@@ -10,6 +10,7 @@ import pytest
 from raftmon.driver.run.cluster import lifecycle
 from raftmon.driver.run.cluster.lives import NodeLives
 from raftmon.driver.storage.crashes import list_crashes
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.control.client import MonitorGone
 from raftmon.monitor.rules.actions.kinds import Pause
 from raftmon.setup.process.node import NodeProcess
@@ -70,7 +71,7 @@ def test_a_removed_member_may_exit_but_not_crash(simulation, monkeypatch, ending
     cluster.start_as("n2", None, [])
     simulation.await_end("n2")
 
-    assert bool(cluster.list_exits()) == bool(list_crashes(cluster.folder)) == is_death
+    assert bool(cluster.list_exits()) == bool(list_crashes(Recording(cluster.folder))) == is_death
 
 
 @pytest.mark.parametrize(
@@ -93,7 +94,7 @@ def test_a_stop_fails_by_a_crash_or_a_hang(simulation, handler, how):
         cluster.stop(node, grace_s=0 if node == "n2" and how == "hang in a stop" else 30)
 
     assert [(row["node"], row["how"]) for row in cluster.list_exits()] == ([("n2", how)] if how else [])
-    assert len(list_crashes(cluster.folder)) == (how == "crash in a stop")
+    assert len(list_crashes(Recording(cluster.folder))) == (how == "crash in a stop")
     assert cluster.deaths() == []
 
 
