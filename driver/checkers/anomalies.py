@@ -30,6 +30,12 @@ def find_repeats(rows: Mapping[str, CheckerRow]) -> dict[str, str]:
     return repeats
 
 
+def count_cases(details: Mapping[str, Any]) -> int:
+    """Return how many anomalies the details of an invalid result count. Its counterexample is the earliest of them."""
+    counts = details.get("anomalies")
+    return sum(counts.values()) if isinstance(counts, Mapping) else 1
+
+
 def _repeats(row: CheckerRow, earlier: CheckerRow) -> bool:
     """Whether a result has one kind of anomaly, and that is the earlier one's kind or has the same offender."""
     counterexample = earlier.get("counterexample") or {}

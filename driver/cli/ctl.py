@@ -3,7 +3,7 @@ the command returns and is logged in the run's events.jsonl with its author.
 
 raftmon ctl add 'n1->n2 delay 50ms'
 raftmon ctl heal
-raftmon ctl start n2          # after a rule has killed it; heal does that too
+raftmon ctl start n2          # after a rule has killed or paused it; heal does that too
 raftmon ctl watch
 raftmon ctl release r1        # the oldest message that rule r1 holds
 raftmon ctl deliver 512 to n3 # message 512 of the recording once more
@@ -39,7 +39,7 @@ from raftmon.setup.errors import InputError
 _WITH_ARGUMENT = {
     "add": "a rule, as in 'n1->n2 drop 10%%'",
     "remove": "the name of a rule",
-    "start": "the name of a node that a rule has killed",
+    "start": "the name of a node that a rule has killed or paused",
     "release": "the name of a rule that holds messages, and optionally a count",
     "deliver": "the id of a recorded message (raftmon messages), optionally followed by: to NODE",
 }
@@ -161,7 +161,7 @@ def _format_result(operation: str, argument: str | None, result: Any) -> list[st
         return [f"{result} {'waits' if has_trigger else 'is in force'}: {argument}"]
     return {
         "remove": [f"{argument} is gone"],
-        "start": [f"raftmon run is asked to start {argument}"],
+        "start": [f"{argument} is being started or resumed"],
         "pause": ["rules are paused until resume; every packet passes"],
         "resume": ["rules are active again"],
     }[operation]

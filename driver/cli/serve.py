@@ -17,6 +17,8 @@ import socket
 import sys
 import threading
 import time
+from functools import partial
+from pathlib import Path
 from urllib.parse import quote
 
 import psutil
@@ -30,7 +32,7 @@ from raftmon.setup.util.waiting import until
 
 _POLL_S = 0.2
 _GRACE_S = 3.0  # a page that looks every two seconds learns that the run is over
-_LONGEST_GRACE_S = 30.0  # for an open page that has yet to load the report
+_LINGER_S = 15 * 60  # a reader may be in a log or on another site for that long, and then come back
 
 
 @command(__doc__)
@@ -39,7 +41,9 @@ def parser(options: CommandParser) -> None:
     options.add("--port N", "the port (default: any that is free)", int, default=0)
     options.add("--host ADDRESS", "the address to listen on", default="127.0.0.1")
     options.add("--token TEXT", "the token (default: random)")
-    options.add("--while-pid PID", "print the address of the live run, and end soon after this process", int)
+    options.add(
+        "--while-pid PID", "print the address of the live run, and end after this process, unless a page is open", int
+    )
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -62,7 +66,8 @@ def main(arguments: argparse.Namespace) -> int:
     with contextlib.suppress(KeyboardInterrupt):  # from the moment the address is printed, a signal is the normal end
         page = "" if arguments.while_pid is None else "live"
         print(f"http://{arguments.host}:{port}/{page}?token={quote(token, safe='')}", flush=True)
-        app = application(arguments.store, token, tuple({arguments.host, "127.0.0.1", "localhost"}))
+        presence = threading.Event()
+        app = application(arguments.store, token, tuple({arguments.host, "127.0.0.1", "localhost"}), presence.set)
         server = uvicorn.Server(
             uvicorn.Config(
                 app, log_level="warning", access_log=False, lifespan="off", timeout_graceful_shutdown=round(_GRACE_S)
@@ -71,17 +76,20 @@ def main(arguments: argparse.Namespace) -> int:
         if arguments.while_pid is not None:
             os.nice(10)  # the run that it shows comes first
             discard_streams(sys.stdout, sys.stderr)  # a program that captures the run's output waits for their end
-            threading.Thread(target=_end_after, args=(arguments.while_pid, server), daemon=True).start()
+            ending = partial(_end_after, arguments.while_pid, presence, arguments.store, server)
+            threading.Thread(target=ending, daemon=True).start()
         server.run(sockets=[listening])
     return 0
 
 
-def _end_after(pid: int, server: uvicorn.Server) -> None:
-    """End the server soon after that process has ended, so that open pages have seen it."""
+def _end_after(pid: int, presence: threading.Event, store: Path, server: uvicorn.Server) -> None:
+    """End the server after that process. If pages have reported their ``presence``, wait until they stop doing so."""
     with contextlib.suppress(psutil.NoSuchProcess):
         process = psutil.Process(pid)
         while process.is_running() and process.status() != psutil.STATUS_ZOMBIE:
             time.sleep(_POLL_S)
         time.sleep(_GRACE_S)
-    until(lambda: not server.server_state.connections, _LONGEST_GRACE_S, _POLL_S)
+    while presence.is_set() and store.is_dir():
+        presence.clear()
+        until(lambda: presence.is_set() or not store.is_dir(), _LINGER_S, _GRACE_S)
     server.should_exit = True

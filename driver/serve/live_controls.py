@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import itertools
 import threading
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
+from raftmon.driver.quantities import counted, enumerate_nodes
 from raftmon.driver.run.faults.grudges import in_words
 from raftmon.driver.serve.live_rules import LiveRule, list_links, read_rules
 from raftmon.driver.serve.live_state import RunStage, connect, find_stage, read_clock_s
@@ -23,6 +25,7 @@ from raftmon.monitor.rules.rule import Rule
 from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
+from raftmon.setup.util.events import RuleSignalled
 from raftmon.setup.util.numeric_order import sort_numerically
 
 CONTROLS: dict[str, type | None] = {
@@ -48,8 +51,8 @@ _LONGEST_STEM = 58  # a rule's name has at most 64 characters
 _CHANGE_LOCK = threading.Lock()  # a click reads the rules, and then changes them
 
 
-def control(recording: Recording, request: Any) -> Any:
-    """Execute ``{"operation": one of CONTROLS, "argument": ...}`` on a live run, and return the result.
+def control(recording: Recording, request: Any) -> str:
+    """Execute ``{"operation": one of CONTROLS, "argument": ...}`` on a live run, and say what it did.
 
     The run's log has ``raftmon serve`` as its author. Raises InputError for other requests, or if the run is over.
     """
@@ -71,9 +74,8 @@ def control(recording: Recording, request: Any) -> Any:
         return _request_finish(folder)
 
     with _CHANGE_LOCK, connect(folder) as client:
-        clicks = _Clicks(client, read_clock_s(recording))
-        method = getattr(clicks, operation, None) or getattr(client, operation)
-        return method() if argument_type is None else method(argument)
+        method = getattr(_Clicks(client, recording), operation)
+        return str(method() if argument_type is None else method(argument))
 
 
 def _request_finish(folder: RunFolder) -> str:
@@ -87,11 +89,54 @@ def _request_finish(folder: RunFolder) -> str:
 
 
 class _Clicks:
-    """The operations that take more than one request to the monitor. Each returns a sentence on what it did."""
+    """The operations on the monitor. Each returns a sentence on what it did."""
 
-    def __init__(self, client: MonitorClient, at_s: float) -> None:
+    def __init__(self, client: MonitorClient, recording: Recording) -> None:
         self._client = client
-        self._at_s = at_s
+        self._at_s = read_clock_s(recording)
+        causes = [halt.cause for halt in recording.log.halts if halt.stop_ns is None]
+        self._signals = [cause for cause in causes if isinstance(cause, RuleSignalled)]  # that still keep a node halted
+
+    def add(self, rule: str) -> str:
+        """Add a rule that the user has typed."""
+        return f"added rule {self._client.add(rule)}{self._mention_pause()}"
+
+    def remove(self, name: str) -> str:
+        """Remove a rule, and resume the nodes that it has paused."""
+        self._client.remove(name)
+        pauses = [signal for signal in self._signals if (signal.rule, signal.what) == (name, "paused")]
+        for pause in pauses:
+            self._client.start(pause.node)
+        return "; ".join([f"removed rule {name}", *_describe_returns(pauses)])
+
+    def heal(self) -> str:
+        """Remove the rules, and bring back the nodes that they have halted."""
+        count = self._client.heal()
+        removals = [f"removed {counted(count, 'rule')}"] if count else []
+        return "; ".join([*removals, *_describe_returns(self._signals)]) or "no rule and no node had to be healed"
+
+    def start(self, node: str) -> str:
+        """Start or resume a node that a rule has halted."""
+        self._client.start(node)
+        return "".join(_describe_returns([signal for signal in self._signals if signal.node == node]))
+
+    def release(self, name: str) -> str:
+        """Deliver the oldest message that a rule holds."""
+        return "released one message" if self._client.release(name) else "no message is held"
+
+    def deliver(self, message: int) -> str:
+        """Deliver a recorded message again."""
+        return "delivered again to {to}: {text}".format_map(self._client.deliver(message))
+
+    def pause(self) -> str:
+        """Let all packets pass the rules."""
+        self._client.pause()
+        return "the rules are paused"
+
+    def resume(self) -> str:
+        """Put the rules in force again."""
+        self._client.resume()
+        return "the rules are active"
 
     def kill(self, node: str) -> str:
         """Kill a node, whose peers see closed connections."""
@@ -107,7 +152,7 @@ class _Clicks:
         """Drop all packets of links."""
         links = self._parse_links(argument)
         self._add_rule("cut", links, Drop())
-        return f"cut {in_words(links)}"
+        return f"cut {in_words(links)}{self._mention_pause()}"
 
     def delay(self, argument: dict[str, Any]) -> str:
         """Delay links. That replaces the user's earlier delays on them, and adds to those of a topology or a fault."""
@@ -121,7 +166,7 @@ class _Clicks:
         for rule in earlier:
             if any(map(rule.find_delay_ms, links)):
                 self._lift_from(rule, links)
-        return f"delayed {in_words(links)} by {delay_ms:g} ms"
+        return f"delayed {in_words(links)} by {delay_ms:g} ms{self._mention_pause()}"
 
     def heal_links(self, argument: dict[str, Any]) -> str:
         """Take the user's rules and the faults off links."""
@@ -131,6 +176,9 @@ class _Clicks:
             raise InputError(f"{in_words(links)} has no rule to heal: a topology and rules in Python stay")
         healed = frozenset[Link]().union(*(self._lift_from(rule, links) for rule in rules))
         return f"healed {in_words(healed)}"
+
+    def _mention_pause(self) -> str:
+        return "; not in force until you resume the rules" if read_counters(self._client).paused else ""
 
     def _parse_links(self, argument: dict[str, Any]) -> frozenset[Link]:
         known = {str(link): link for link in list_links(read_counters(self._client))}
@@ -180,6 +228,13 @@ class _Clicks:
         stem = stem.partition(".")[0][:_LONGEST_STEM]
         names = itertools.chain([stem], (f"{stem}.{number}" for number in itertools.count(2)))
         return next(name for name in names if name not in taken)
+
+
+def _describe_returns(signals: Sequence[RuleSignalled]) -> Iterator[str]:
+    """Yield which nodes come back. The monitor resumes a node at once, and the run starts one a moment later."""
+    for what, verb in (("killed", "starting"), ("paused", "resumed")):
+        if nodes := [signal.node for signal in signals if signal.what == what]:
+            yield f"{verb} {enumerate_nodes(nodes)}"
 
 
 def _match_links(links: frozenset[Link]) -> Match:

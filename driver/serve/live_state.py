@@ -29,8 +29,8 @@ from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.stored_counters import Counters, RuleOwner, parse_counters
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Link
-from raftmon.setup.util.events import NodeStarted, RuleSignalled, RunEnded, Status, WorkloadBegan
-from raftmon.setup.util.run_log import RunLog
+from raftmon.setup.util.events import NodeKilled, NodeStarted, RuleSignalled, RunEnded, Status, WorkloadBegan
+from raftmon.setup.util.run_log import Halt, RunLog
 
 _AUTHOR = "raftmon serve"
 _MOST_PLANNED = 3
@@ -50,7 +50,8 @@ class RunStage(StrEnum):
 class DrawnNode:
     """A node in the picture. None is unknown. ``halt`` says why it is down or paused.
 
-    ``absence`` says that it has not joined the leader again after a heal, and why.
+    It ``can_start`` or resume if one of the user's rules has halted it. ``absence`` says that it has not joined the
+    leader again after a heal, and why.
     """
 
     name: str
@@ -189,9 +190,16 @@ def _view_node(name: str, decoded: PresentNode | None, log: RunLog) -> DrawnNode
         for halt in halts:
             if halt.node == name and halt.stop_ns is None:
                 view.role = role
-                view.halt = halt.predicate
-                view.can_start = role == Role.DOWN and isinstance(halt.cause, RuleSignalled)
+                view.halt = _describe_halt(halt)
+                view.can_start = isinstance(halt.cause, RuleSignalled)
     return view
+
+
+def _describe_halt(halt: Halt) -> str:
+    """Return what happened to a node. The peers of a killed node tell a dead process from a failed host."""
+    if isinstance(halt.cause, NodeKilled | RuleSignalled) and halt.cause.peers:
+        return f"{halt.predicate}; its peers see {halt.cause.peers}"
+    return halt.predicate
 
 
 def _add_absences(

@@ -162,8 +162,8 @@ def _sweep_charts(rows: Sequence[Mapping[str, Any]]) -> str:
     lines = []
     for verdict, colour in _COLOURS.items():
         if verdict in verdicts:
-            so_far = accumulate((actual == verdict for actual in verdicts), initial=0)
-            points = [(number, float(count), "") for number, count in enumerate(so_far)]
+            so_far = accumulate(int(actual == verdict) for actual in verdicts)
+            points = [(row["number"], float(count), "") for row, count in zip(rows, so_far, strict=True)]
             lines.append(ChartSeries(verdict, "line", points, colour))
 
     latency = _chart_of_column(rows, "call_p99_ms", "99th percentile of latency")
@@ -177,12 +177,12 @@ def _sweep_charts(rows: Sequence[Mapping[str, Any]]) -> str:
 def _chart_of_column(rows: Sequence[Mapping[str, Any]], column: str, title: str) -> str:
     """Return a scatter chart of a value (in ms) by the run's number. Shape and colour show the run's verdict."""
     points: dict[str, list[tuple[float, float, str]]] = {verdict: [] for verdict in _COLOURS}
-    for number, row in enumerate(rows, 1):
+    for row in rows:
         value = row.get(column)
         if isinstance(value, int | float) and row["verdict"] in points:
             length = qualify(f"{value:,g} ms", at_least=column == "outage_ms" and row.get("outage_at_least"))
-            tooltip = f"{row['system']}, {row['workload']}, {row['fault']}: {length}"
-            points[row["verdict"]].append((number, value, tooltip))
+            tooltip = f"run {row['number']}, {row['system']}, {row['workload']}, {row['fault']}: {length}"
+            points[row["verdict"]].append((row["number"], value, tooltip))
 
     shapes = {"valid": "dot", "invalid": "cross"}
     series = [

@@ -157,19 +157,23 @@ class NodeSignals:
             return ActBatch(acts, bool(self._untaken), standing, tuple(sorted(self._to_start)))
 
     def request_start(self, node: str | None = None) -> list[str]:
-        """Ask for a new process of a node that a rule has killed, or of all such nodes, and return their names.
+        """Bring back a node that a rule has killed or paused, or all such nodes, and return their names.
 
-        Raises InputError for any other node.
+        A paused node resumes at once. For a killed one, a new process is requested. Raises InputError for other nodes.
         """
         with self._lock:
-            killed = sort_numerically(name for name, act in self._standing.items() if act.what == "killed")
-            if node is not None and node not in killed:
+            halted = sort_numerically(name for name, act in self._standing.items() if act.what != "resumed")
+            if node is not None and node not in halted:
                 raise InputError(
-                    f"{node!r} is not a node that a rule has killed (available: {', '.join(killed) or 'none'}); "
-                    "a fault starts its own nodes when it ends"
+                    f"{node!r} is not a node that a rule has killed or paused (available: "
+                    f"{', '.join(halted) or 'none'}); a fault starts its own nodes when it ends"
                 )
-            requested = killed if node is None else [node]
-            self._to_start.update(requested)
+            requested = halted if node is None else [node]
+            for name in requested:
+                if self._standing[name].what == "paused":
+                    self._resume(name, self._pids[name], self._standing[name].rule)
+                else:
+                    self._to_start.add(name)
             return requested
 
     def summarize_acts(self) -> list[NodeAct]:

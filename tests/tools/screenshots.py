@@ -42,7 +42,7 @@ def capture_live_page(page: Page, folder: Path) -> None:
         page.click('[data-names="n1 n2"]')
         page.screenshot(path=PICTURES / "live.png")
         page.click("#finish")
-        page.wait_for_url("**/report")
+        page.wait_for_url(re.compile(r"Z$"))
 
 
 def main() -> None:

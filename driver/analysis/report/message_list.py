@@ -28,7 +28,7 @@ from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import count_messages, read_member_names
 from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS, Filter, merge_by_time, select_forged
 from raftmon.monitor.raft.database.store import text_of
-from raftmon.monitor.raft.database.where import parse_where
+from raftmon.monitor.raft.database.where import SqlCondition, parse_where
 from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
@@ -42,13 +42,17 @@ _RISING = frozenset({"id", "microseconds", "first_packet", "last_packet", "messa
 
 
 class MessageList(TypedDict):
-    """The packed tables. They hold ``listed`` of the ``count`` messages that match the filter ``where``."""
+    """The packed tables. They hold ``listed`` of the ``count`` messages that match the filter ``where``.
+
+    If the list ``is_excerpt`` of a live run, more messages may match. Counting them would take ever longer.
+    """
 
     count: int
     listed: int
     where: str
     messages: list[str]
     entries: list[str]
+    is_excerpt: bool
 
 
 def pack_all_messages(recording: Recording, zero_ns: int) -> MessageList | None:
@@ -69,12 +73,12 @@ def pack_messages(
 ) -> MessageList:
     """Return the messages that match ``where`` (docs/reference/filters.md), with times that count from ``zero_ns``.
 
-    If there are too many, the list has those around ``moments`` (in s), or the newest if the run is ``live``. Raises
-    InputError for an invalid filter or an unreadable recording.
+    If there are too many, the list has those around ``moments`` (in s). A ``live`` run has those around the first
+    moment, or else the newest. Raises InputError for an invalid filter or an unreadable recording.
     """
     path, capture = recording.database, recording.capture
     if not path.is_file():
-        return MessageList(count=0, listed=0, where=where, messages=[], entries=[])
+        return MessageList(count=0, listed=0, where=where, messages=[], entries=[], is_excerpt=False)
 
     if live or not (capture and capture.stat().st_size <= _MAX_CAPTURE_BYTES):
         capture = None
@@ -83,9 +87,12 @@ def pack_messages(
             if where:
                 names = RecordedNames(recording, lambda _note: None)
                 parse_where(where, check_name=names.check)
-            count = _list_matching(record, where, zero_ns, limit=MAX_LIVE_MESSAGES if live else -1)
+            condition = Filter(where or None).condition(zero_ns)
+            moments_ns = [zero_ns + int(at_s * 1e9) for at_s in moments]
+            record.execute("CREATE TEMP TABLE listed (id INTEGER PRIMARY KEY)")
+            count = _list_excerpt(record, condition, moments_ns) if live else _list_matching(record, condition)
             if count > MAX_MESSAGES:
-                _keep_excerpts(record, [zero_ns + int(at_s * 1e9) for at_s in moments])
+                _keep_excerpts(record, moments_ns)
 
             arrivals = Arrivals(record, capture)
             forged = select_forged(record, Filter(where or None), zero_ns)[-MAX_LIVE_MESSAGES:]
@@ -95,18 +102,37 @@ def pack_messages(
                 where=where,
                 messages=list(_pack_message_blocks(record, forged, zero_ns, arrivals)),
                 entries=list(_pack_entry_blocks(record)),
+                is_excerpt=live and count == MAX_LIVE_MESSAGES,
             )
     except sqlite3.Error as error:
         raise InputError(f"{path} cannot be read ({error}); decode its capture again") from error
     raise InputError(f"{path} cannot be read; decode its capture again")
 
 
-def _list_matching(record: sqlite3.Connection, where: str, zero_ns: int, limit: int) -> int:
-    """Put the ids of the newest ``limit`` matches (-1: all) into the temporary table ``listed``, and count them."""
-    condition = Filter(where or None).condition(zero_ns)
-    record.execute("CREATE TEMP TABLE listed (id INTEGER PRIMARY KEY)")
-    query = f"INSERT INTO listed SELECT m.id FROM {_MESSAGES} WHERE {condition.sql} ORDER BY m.id DESC LIMIT {limit}"
+def _list_matching(record: sqlite3.Connection, condition: SqlCondition, clauses: str = "") -> int:
+    """Put the ids of the matches into the table ``listed``, and count them. ``clauses`` is SQL that narrows them."""
+    query = f"INSERT INTO listed SELECT m.id FROM {_MESSAGES} WHERE ({condition.sql}) {clauses}"
     return record.execute(query, condition.parameters).rowcount
+
+
+def _list_excerpt(record: sqlite3.Connection, condition: SqlCondition, moments_ns: Sequence[int]) -> int:
+    """List the matches around the first of some times, or else the newest matches, and count them."""
+    centre = _find_message_at(record, moments_ns[0]) if moments_ns else None
+    if centre is None:
+        return _list_matching(record, condition, f"ORDER BY m.id DESC LIMIT {MAX_LIVE_MESSAGES}")
+    count = _list_matching(record, condition, f"AND m.id >= {centre} ORDER BY m.id LIMIT {MAX_LIVE_MESSAGES // 2}")
+    count += _list_matching(
+        record, condition, f"AND m.id < {centre} ORDER BY m.id DESC LIMIT {MAX_LIVE_MESSAGES - count}"
+    )
+    # Near the run's start, the later messages get the room that is left.
+    later = f"AND m.id > (SELECT MAX(id) FROM listed) ORDER BY m.id LIMIT {MAX_LIVE_MESSAGES - count}"
+    return count + _list_matching(record, condition, later)
+
+
+def _find_message_at(record: sqlite3.Connection, time_ns: int) -> int | None:
+    """Return the id of the first message at or after a time, or None."""
+    row = record.execute("SELECT id FROM messages WHERE time_ns >= ? ORDER BY time_ns LIMIT 1", (time_ns,)).fetchone()
+    return None if row is None else int(row[0])
 
 
 def _keep_excerpts(record: sqlite3.Connection, moments_ns: Sequence[int]) -> None:
@@ -120,8 +146,8 @@ def _keep_excerpts(record: sqlite3.Connection, moments_ns: Sequence[int]) -> Non
 
     centres = set(record.execute("SELECT MIN(id), MAX(id) FROM listed").fetchone())
     for time_ns in moments_ns:
-        query = "SELECT id FROM messages WHERE time_ns >= ? ORDER BY time_ns LIMIT 1"
-        centres.update(record.execute(query, (time_ns,)).fetchone() or ())
+        if (centre := _find_message_at(record, time_ns)) is not None:
+            centres.add(centre)
 
     reach = (MAX_MESSAGES - len(kept)) // (2 * len(centres))
     for centre in centres:

@@ -12,7 +12,7 @@ from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
 from raftmon.driver.analysis.results.outages import recall_incidents
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
-from raftmon.driver.checkers.anomalies import find_repeats
+from raftmon.driver.checkers.anomalies import count_cases, find_repeats
 from raftmon.driver.checkers.availability.plain_summary import describe_service
 from raftmon.driver.checkers.base import (
     APPLICATION_NAME,
@@ -181,8 +181,7 @@ def _read_checkers(results: StoredResults, run_verdict: Valid) -> Iterator[Concl
 def describe_repeat(row: CheckerRow) -> str:
     """Return a clause for a checker that found the same anomaly as another one, with the number of its cases."""
     witness = "the log" if row["checker"] == Wire.name else f"the checker {row['checker']}"
-    counts = row["details"].get("anomalies")
-    cases = sum(counts.values()) if isinstance(counts, dict) else 1
+    cases = count_cases(row["details"])
     return f"; {witness} shows {cases:,} such cases" if cases > 1 else f"; {witness} confirms that"
 
 

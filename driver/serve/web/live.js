@@ -1,6 +1,6 @@
 // A live run's page: polls the present for the picture and the past for the charts, and sends what the user clicks.
 "use strict";
-/* global ClusterMenu, ClusterPicture, byId, formatCount, formatFigure, makeElement, setText */
+/* global ClusterMenu, ClusterPicture, byId, formatCount, formatFigure, makeElement, nameStart, setText */
 
 const FOLLOWED_S = 20;
 const CLUSTER_POLL_MS = 400;
@@ -8,20 +8,10 @@ const LONGEST_CLUSTER_PAUSE_MS = 1000; // the recorder decodes at once only for 
 const STORY_POLL_MS = 1000;
 const ATTENTION_MS = 15000; // after a click, or a change of the leadership
 const NOTABLE_LAG_S = 3;
+const OPERATIONS = { Start: "start", Resume: "start", Release: "release", Remove: "remove" };
 const STAGE_WORDS = {
   starting: "● live, no workload yet", working: "● live", ending: "● recovery and final reads",
   checking: "■ the run has stopped, and has no verdict yet", over: "■ the run is over",
-};
-/** The other operations return their own sentence. */
-const RESULTS = {
-  add: (name) => `added rule ${name}`,
-  remove: (_, name) => `removed rule ${name}`,
-  start: (_, name) => `starting ${name}`,
-  heal: (count) => `healed: ${formatCount(count, "rule")} removed`,
-  release: (messages) => (messages.length ? "released one message" : "no message is held"),
-  deliver: ({ to, text }) => `delivered again to ${to}: ${text}`,
-  pause: () => "the rules are paused",
-  resume: () => "the rules are active",
 };
 
 async function fetchJson(address) {
@@ -56,6 +46,7 @@ class LivePage {
     this.cluster = null;
     this.changedAt = -Infinity;
     this.lag = "";
+    this.isAdding = false;
     this.listen();
     this.follow();
     this.poll(() => this.loadCluster(), CLUSTER_POLL_MS, LONGEST_CLUSTER_PAUSE_MS);
@@ -64,11 +55,17 @@ class LivePage {
 
   listen() {
     for (const id of ["heal", "finish"]) byId(id).addEventListener("click", () => this.control(id));
-    byId("follow").addEventListener("click", () => this.follow());
+    byId("follow").addEventListener("click", () => {
+      this.storyPage.inspector.select(null); // a selection keeps the list at its time
+      this.follow();
+    });
     byId("paused").addEventListener("change", ({ target }) => this.control(target.checked ? "pause" : "resume"));
     byId("rule-form").addEventListener("submit", async (event) => {
       event.preventDefault();
+      if (this.isAdding) return; // a double click
+      this.isAdding = true;
       if (await this.control("add", byId("rule").value)) byId("rule").value = "";
+      this.isAdding = false;
     });
     byId("deliver").addEventListener("click", () => {
       const { chosen } = this.storyPage.inspector;
@@ -91,7 +88,7 @@ class LivePage {
       });
       const { result, error } = await response.json();
       if (!response.ok) throw new Error(error);
-      Object.assign(output, { className: "hint", textContent: RESULTS[operation]?.(result, argument) ?? result });
+      Object.assign(output, { className: "hint", textContent: result });
       return true;
     } catch (error) {
       Object.assign(output, { className: "invalid", textContent: error.message });
@@ -121,8 +118,7 @@ class LivePage {
   async loadCluster() {
     const cluster = await fetchJson("cluster");
     const { stage } = cluster;
-    // The server of raftmon run --serve ends with the run. The report needs no server once it is loaded.
-    if (stage === "over" && this.cluster) location.replace("report");
+    if (stage === "over" && this.cluster) location.replace(byId("over").href);
     this.cluster = cluster;
 
     this.picture.show(cluster);
@@ -148,6 +144,8 @@ class LivePage {
     this.lag = lagS < NOTABLE_LAG_S ? "" : `The newest decoded message is ${lagS.toFixed(0)} s old.`;
     this.storyPage.setStory(story);
     await window.raftmonFilter.reload();
+    const { address } = this.storyPage;
+    if (address.opening === null) await address.restore();
     return live;
   }
 
@@ -166,10 +164,10 @@ class LivePage {
     this.menu.refresh(rights);
   }
 
-  /** List faults, killed nodes and rules. The items stay while only texts change, so that no button loses the focus. */
+  /** List faults, halted nodes and rules. The items stay while only texts change, so that no button loses the focus. */
   showRules({ faults, nodes, rules }) {
-    const kills = nodes.filter((node) => node.can_start).map(({ name }) => ({ name, text: "killed", is_active: true, verbs: ["Start"] }));
-    const entries = [...faults, ...kills, ...rules.map((rule) => ({ ...rule, verbs: rule.held ? ["Release", "Remove"] : ["Remove"] }))];
+    const halts = nodes.filter((node) => node.can_start).map((node) => ({ name: node.name, text: node.halt, is_active: true, verbs: [nameStart(node)] }));
+    const entries = [...faults, ...halts, ...rules.map((rule) => ({ ...rule, verbs: rule.held ? ["Release", "Remove"] : ["Remove"] }))];
     const list = byId("rules");
     const shape = JSON.stringify(entries.map(({ name, verbs }) => [name, verbs]));
     if (list.dataset.shape !== shape) {
@@ -193,7 +191,7 @@ class LivePage {
     item.appendChild(makeElement("div", "")).append(makeElement("b", "", name), " ", makeElement("span", "hint"), makeElement("code", ""));
     for (const verb of verbs) {
       const button = Object.assign(makeElement("button", "", verb), { type: "button", ariaLabel: `${verb} ${name}` });
-      button.addEventListener("click", () => this.control(verb.toLowerCase(), name));
+      button.addEventListener("click", () => this.control(OPERATIONS[verb], name));
       item.append(button);
     }
     return item;

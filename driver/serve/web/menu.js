@@ -3,6 +3,7 @@
 /* global byId, formatFigure, makeElement, nameLink, setText */
 
 const MENU_GAP = 10;
+const nameStart = (node) => (node.role === "paused" ? "Resume" : "Start");
 
 /** `control(operation, argument)` sends a request of live_controls.py. */
 class ClusterMenu {
@@ -96,7 +97,7 @@ class ClusterMenu {
     const actions = [
       { verb: "Kill", isPossible: mayKill && node.role !== "down", send: () => this.control("kill", name) },
       { verb: "Fail host", isPossible: mayKill && node.role !== "down", send: () => this.control("fail_host", name) },
-      { verb: "Start", isPossible: mayKill && node.can_start, send: () => this.control("start", name) },
+      { verb: nameStart(node), isPossible: mayKill && node.can_start, send: () => this.control("start", name) },
     ];
     const rows = [{ text: "process", subject: name, actions }];
     const links = [...this.picture.links.values()].filter(({ source, target }) => source === name || target === name);
@@ -104,7 +105,7 @@ class ClusterMenu {
 
     const notes = [];
     if (node.halt) notes.push(`${name} ${node.halt}.`);
-    if (node.role === "down" && !node.can_start) notes.push("You can start only the nodes that you have killed.");
+    if (node.halt && !node.can_start) notes.push(`You can ${nameStart(node).toLowerCase()} only the nodes that you have halted.`);
     if (!mayKill) notes.push("You can kill a node while the clients of raftmon run work.");
     return { title: `Node ${name}`, rows, notes };
   }

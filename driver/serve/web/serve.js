@@ -14,31 +14,53 @@ function order(a, b) {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
+/** The search and the order are in the address, so that Back, a reload and a link show the same list. */
+function remember(name, value) {
+  const address = new URL(location.href);
+  if (value) address.searchParams.set(name, value);
+  else address.searchParams.delete(name);
+  history.replaceState(null, "", address);
+}
+
+function filterRows(body, search) {
+  let count = 0;
+  for (const row of body.rows) {
+    row.hidden = !matches(`${row.textContent} ${row.dataset.words}`, search.trim());
+    count += row.hidden ? 0 : 1;
+  }
+  document.getElementById("shown").textContent = `${count} ${count === 1 ? "run" : "runs"}`;
+}
+
+function sortRows(table, heading, isDescending) {
+  const [body] = table.tBodies;
+  const cell = (row) => row.cells[heading.cellIndex].textContent.trim();
+  body.append(...Array.from(body.rows).sort((a, b) => (isDescending ? -1 : 1) * order(cell(a), cell(b))));
+  for (const each of heading.parentElement.cells) each.ariaSort = null;
+  heading.ariaSort = isDescending ? "descending" : "ascending";
+}
+
 function start(document) {
   const table = document.getElementById("runs");
   const search = document.getElementById("search");
   if (!table || !search) return;
-  const body = table.tBodies[0];
-  const shown = document.getElementById("shown");
-  const texts = new Map(Array.from(body.rows, (row) => [row, row.textContent]));
+  const given = new URLSearchParams(location.search);
+
+  search.value = given.get("search") ?? "";
+  if (search.value) filterRows(table.tBodies[0], search.value);
   search.addEventListener("input", () => {
-    let count = 0;
-    for (const [row, text] of texts) {
-      row.hidden = !matches(text, search.value.trim());
-      count += row.hidden ? 0 : 1;
-    }
-    shown.textContent = `${count} ${count === 1 ? "run" : "runs"}`;
+    filterRows(table.tBodies[0], search.value);
+    remember("search", search.value);
   });
-  table.tHead.querySelectorAll("button").forEach((button, at) => {
-    let direction = 1;
+
+  for (const button of table.tHead.querySelectorAll("button")) {
+    const [heading, name] = [button.closest("th"), button.textContent];
+    if ([name, `-${name}`].includes(given.get("sort"))) sortRows(table, heading, given.get("sort") !== name);
     button.addEventListener("click", () => {
-      const cell = (row) => row.cells[at + 1].textContent.trim();
-      const rows = Array.from(body.rows).sort((a, b) => direction * order(cell(a), cell(b)));
-      body.append(...rows);
-      button.closest("th").setAttribute("aria-sort", direction > 0 ? "ascending" : "descending");
-      direction = -direction;
+      const isDescending = heading.ariaSort === "ascending";
+      sortRows(table, heading, isDescending);
+      remember("sort", isDescending ? `-${name}` : name);
     });
-  });
+  }
 }
 
 if (typeof document !== "undefined") start(document);

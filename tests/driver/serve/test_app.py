@@ -211,11 +211,11 @@ def test_a_run_shows_its_verdict_its_files_and_answers_questions(store: Path) ->
 def test_a_run_has_its_linearization_page_and_a_broken_history_is_answered_in_words(store: Path) -> None:
     run = made(store, "one")
     browser = client(store)
-    page = browser.get(f"{at(run)}/linearization")
+    page = browser.get(f"{at(run)}/linearization.html")
     assert "The anomaly's operations" in page.text  # a read of what nobody wrote
     assert "default-src 'none'" in page.headers["content-security-policy"]
     run.history.write_bytes(b"\x00")
-    assert "no linearization to draw" in browser.get(f"{at(run)}/linearization").text
+    assert "no linearization to draw" in browser.get(f"{at(run)}/linearization.html").text
 
 
 @pytest.mark.parametrize(
@@ -291,6 +291,7 @@ def test_links_out_of_a_run_are_not_followed(store: Path, name: str) -> None:
         "/cluster",
         "/report",
         "/linearization",
+        "/linearization.html",
         "/zip",
         f"/file/{name}",
         "?sql=SELECT+*+FROM+operations",

@@ -2,12 +2,14 @@
 
 import contextlib
 import itertools
+import re
 import socket
 import threading
 
 import pytest
 import uvicorn
 
+from raftmon.driver.analysis.report import operation_traces
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.serve.app import application
 from raftmon.driver.storage.recording import Recording
@@ -19,6 +21,10 @@ from tests.driver.serve.test_campaigns import explored, swept
 from tests.support.browsing import browser, serious
 
 __all__ = ["browser"]
+
+FOLDED_RULE = {
+    "name": "r1", "rule": f"{'n1->n2 and ' * 8}MsgSnap drop", "start_ns": 1, "stop_ns": 2, "hits": 1, "links": [],
+}  # fmt: skip
 
 
 @pytest.fixture(scope="module")
@@ -35,6 +41,10 @@ def server(tmp_path_factory):
     failover = RunFolder.create(store, "failover")
     record_failover(failover.path)
     failover.save("results.json", failover.load("results.json") | {"valid": "invalid"})
+    failover.save("monitor.json", {"rule_windows": [FOLDED_RULE], "rules": {"r1": {"packets": 1, "hits": 1}}})
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(operation_traces, "MAX_TRACES", 0)
+        write_report(Recording(failover))
     swept(store)
     explored(store)
     listening = socket.create_server(("127.0.0.1", 0))
@@ -49,7 +59,7 @@ def server(tmp_path_factory):
         "a run": at(runs[0]),
         "its records": f"{at(runs[0])}?sql=SELECT+*+FROM+operations",
         "its report": f"{at(runs[0])}/report",
-        "its linearization": f"{at(runs[0])}/linearization",
+        "its linearization": f"{at(runs[0])}/linearization.html",
         "its live page": f"{at(runs[0])}/live",
         "its messages": f"{at(runs[0])}/messages",
         "a failover": at(failover),
@@ -117,6 +127,63 @@ def test_the_list_of_runs_is_searched_sorted_and_opened_by_keyboard(context, ser
     page.focus("#runs tbody a")
     page.keyboard.press("Enter")
     page.wait_for_url("**/run/**")
+    page.close()
+
+
+def test_the_list_of_runs_keeps_its_search_and_one_order_and_searches_what_it_shortens(context, server):
+    page = opened(context, server, "runs", [])
+    for column in ("verdict", "run", "run"):
+        page.click(f"#runs th button:text-is('{column}')")
+    page.fill("#search", "MsgSnap")
+    page.get_by_role("link", name="failover").click()
+    page.wait_for_url("**/run/**")
+    page.go_back()
+    assert page.locator("#runs tbody tr:visible a").all_inner_texts() == ["failover"]
+    assert "MsgSnap" not in page.inner_text("#runs")
+    page.fill("#search", "")
+    assert page.locator("#runs tbody a").all_inner_texts() == ["other", "failover", "etcd-register"]
+    assert page.locator("#runs th[aria-sort]").all_inner_texts() == ["run"]
+    page.close()
+
+
+def await_framed_report(page):
+    report = page.frames[1]
+    report.wait_for_function("() => window.raftmonStory?.address.opening != null")
+    return report
+
+
+def test_a_framed_report_takes_the_keys_gets_any_trace_and_has_an_address(browser, server):
+    with contextlib.closing(browser.new_context()) as usual:
+        page = usual.new_page()
+        page.goto(f"{server[0]}{server[1]['a failover']}?token={TOKEN}")
+        report = await_framed_report(page)
+        report.wait_for_function("() => document.hasFocus()")
+        page.keyboard.press("PageDown")
+        report.wait_for_function("() => scrollY > 100")
+
+        assert report.evaluate("raftmonStory.story.traces") == {}
+        for key in "nn+":
+            report.press("#rows", key)
+        report.wait_for_selector("#details .parts")
+        page.wait_for_url(re.compile("#from=.*operation="))
+        read_view = "[byId('subject').textContent, raftmonStory.view().span.toFixed(3)]"
+        view = report.evaluate(read_view)
+
+        other = usual.new_page()
+        other.goto(page.url)
+        report = await_framed_report(other)
+        report.wait_for_selector("#details .parts")
+        assert report.evaluate(read_view) == view
+
+
+def test_the_linearization_is_named_after_its_run_and_leads_back(context, server):
+    page = opened(context, server, "a failover", [])
+    page.get_by_role("link", name="Linearization").click()
+    frame = page.frame_locator("iframe[src$='linearization.html']")
+    assert frame.locator("h1").inner_text().startswith("failover/")
+    assert not re.search(r"valid:? (in)?valid", frame.locator(".checkers").inner_text())
+    page.get_by_role("link", name="Report").click()
+    page.wait_for_url(f"**{server[1]['a failover']}")
     page.close()
 
 

@@ -10,11 +10,13 @@ from pathlib import Path
 import orjson
 import pytest
 
+from raftmon.driver.analysis.report import message_list
 from raftmon.driver.serve.app import newest_live
 from raftmon.driver.serve.live_controls import CONTROLS, control
 from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.python_child import module_command
+from tests.driver.analysis.report.failover import ELECTION, record_failover
 from tests.driver.serve.test_app import HOSTILE, client, made, store
 from tests.support.browsing import browser
 
@@ -37,7 +39,8 @@ def answering(path, asked):
                 for line in lines:
                     request = orjson.loads(line)
                     asked.append(request)
-                    lines.write(orjson.dumps({"id": request["id"], "ok": True, "result": "r1"}) + b"\n")
+                    result = {"packets": 0} if request["op"] == "stats" else "r1"
+                    lines.write(orjson.dumps({"id": request["id"], "ok": True, "result": result}) + b"\n")
                     lines.flush()
 
     threading.Thread(target=serve, daemon=True).start()
@@ -59,9 +62,9 @@ def test_a_button_is_a_request_to_the_monitor_with_its_author(store, live):
         there = client(store)
         address = f"/run/{live.path.parent.name}/{live.path.name}/control"
         answer = there.post(address, json={"operation": "add", "argument": "n1->n2 drop"})
-        assert answer.json() == {"result": "r1"}
+        assert answer.json() == {"result": "added rule r1"}
         assert there.post(address, json={"operation": "resume"}).status_code == 200
-    assert [(one["op"], one["author"]) for one in asked] == [("add", "raftmon serve"), ("resume", "raftmon serve")]
+    assert [(one["op"], one["author"]) for one in asked] == [(op, "raftmon serve") for op in ("add", "stats", "resume")]
 
 
 @pytest.mark.parametrize(
@@ -153,26 +156,54 @@ def test_a_server_of_a_run_prints_the_live_address_and_ends_with_it(store):
             assert server.wait(30) == 0
 
 
-def test_a_page_whose_messages_lag_says_by_how_much_and_follows_the_last_20_s(store, live, browser):
-    with live.history.open("ab") as file:
-        file.write(b'{"time_ns":59000000000,"process":0,"type":"invoke","f":"write","key":"k","value":7,"node":"n1"}\n')
-        file.write(b'{"time_ns":60000000001,"process":0,"type":"ok","f":"write","key":"k","value":7}\n')
+@pytest.fixture
+def open_live_page(store, live, browser):
     page = browser.new_page()
     there = client(store)
 
     def answered(route):
         found = there.get(route.request.url.removeprefix("http://127.0.0.1:1234"))
-        route.fulfill(status=found.status_code, body=found.content, content_type=found.headers["content-type"])
+        route.fulfill(status=found.status_code, body=found.content, content_type=found.headers.get("content-type"))
 
-    page.route("**/*", answered)
-    page.goto(f"http://127.0.0.1:1234/run/{live.path.parent.name}/{live.path.name}/live")
+    def open_page():
+        page.route("**/*", answered)
+        page.goto(f"http://127.0.0.1:1234/run/{live.title}/live")
+        return page
+
+    yield open_page
+    page.unroute_all(behavior="ignoreErrors")
+    page.close()
+
+
+def test_a_live_page_lists_an_old_election_and_steps_on_after_a_refresh(live, open_live_page, monkeypatch):
+    monkeypatch.setattr(message_list, "MAX_LIVE_MESSAGES", 40)
+    live.messages.unlink()
+    record_failover(live.path)
+    page = open_live_page()
+    page.locator(
+        "#count", has_text="40 messages, the most that a live page lists: those from 2.4 s to 2.5 s"
+    ).wait_for()
+    page.select_option("#moment", label="2.000 s n2 wins term 3")
+    page.wait_for_selector("#subject:text-is('n2 wins term 3 · 6 messages')")
+    assert page.locator(".marked .kind").all_inner_texts() == ELECTION
+
+    page.click("#whole")
+    for position in range(2):
+        page.press("#rows", "n")
+        page.evaluate("raftmonLive.loadStory()")
+        assert page.evaluate("raftmonStory.inspector.subject.operation.position") == position
+
+
+def test_a_page_whose_messages_lag_says_by_how_much_and_follows_the_last_20_s(live, open_live_page):
+    with live.history.open("ab") as file:
+        file.write(b'{"time_ns":59000000000,"process":0,"type":"invoke","f":"write","key":"k","value":7,"node":"n1"}\n')
+        file.write(b'{"time_ns":60000000001,"process":0,"type":"ok","f":"write","key":"k","value":7}\n')
+    page = open_live_page()
     page.get_by_text("The newest decoded message is 60 s old.").wait_for()
     for button, start_s, span_s in ((None, 40, 20), ("#whole", 0, 60), ("#follow", 40, 20)):
         if button:
             page.click(button)
         assert page.evaluate("raftmonStory.view()") == pytest.approx({"from": start_s, "span": span_s}, abs=0.5)
-    page.unroute_all(behavior="ignoreErrors")
-    page.close()
 
 
 def test_the_server_traces_any_operation(store, live):

@@ -2,11 +2,14 @@
 
 import contextlib
 import re
+import shutil
 import subprocess
 
 import orjson
+import psutil
 import pytest
 
+from raftmon.driver.cli import serve
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.setup.util.waiting import eventually
@@ -75,6 +78,7 @@ def live(browser, tmp_path):
     errors = []
     with contextlib.ExitStack() as stack:
         output = stack.enter_context(log.open("w"))
+        stack.callback(shutil.rmtree, store, ignore_errors=True)  # the server ends with its store
         process = stack.enter_context(subprocess.Popen(command, stdout=output, stderr=output))
         stack.callback(process.terminate)
         page = stack.enter_context(browser.new_page(reduced_motion="reduce"))
@@ -111,6 +115,56 @@ def kill_and_start_by_keyboard(live):
     return victim
 
 
+def halt_nodes_and_bring_them_back(live):
+    """A typed rule pauses a follower three times, and each button that should resume it does so."""
+    page = live.page
+    paused, failed = sorted({"n1", "n2", "n3"} - {live.await_leader()})
+
+    def pause(name):
+        page.fill("#rule", f"{name}: * pause {paused}")
+        page.dblclick("#rule-form button")
+        page.locator("#rules").get_by_label(f"Resume {paused}").wait_for()
+
+    def await_return(sentence):
+        page.wait_for_selector(f"#said:text-is('{sentence}')")
+        page.wait_for_selector(
+            "#rules:not(:has(button[aria-label^=Resume], button[aria-label^=Start]))", state="attached"
+        )
+        live.read_status(paused)
+
+    pause("first")
+    assert page.inner_text("#said") == "added rule first"
+    page.locator("#rules").get_by_label(f"Resume {paused}").click()
+    await_return(f"resumed {paused}")
+    pause("second")
+    page.get_by_label("Remove second").click()
+    await_return(f"removed rule second; resumed {paused}")
+
+    pause("third")
+    live.click(failed, f"Fail host {failed}")
+    page.locator("#rules").get_by_text("was killed by a rule; its peers see silence").wait_for()
+    page.click("#heal")
+    await_return(f"removed 2 rules; starting {failed}; resumed {paused}")
+    live.read_status(failed)
+
+
+def read_the_report_after_the_run(live):
+    page = live.page
+    (server,) = (child for child in psutil.Process(live.process.pid).children() if "--while-pid" in child.cmdline())
+    page.click("#finish")
+    page.wait_for_url(f"**/run/{live.folder.title}")
+    assert live.process.wait(PATIENCE_S) == 0
+    page.get_by_role("link", name="Logs, files and SQL").click()
+    page.get_by_role("link", name="nodes/n1/stdout.log").click()
+    page.wait_for_url("**/stdout.log")
+    with pytest.raises(psutil.TimeoutExpired):
+        server.wait(3 * serve._GRACE_S)
+    page.go_back()
+    page.go_back()
+    page.reload()
+    return page.frames[1], server
+
+
 def cut_off_the_leader(live):
     """Cut its links one by one, and return it with the other two nodes."""
     victim = live.await_leader()
@@ -142,6 +196,7 @@ def delay_one_direction(live, source, target):
 def test_failovers_by_keyboard_and_mouse_end_in_a_report_that_names_them(live):
     page = live.page
     killed = kill_and_start_by_keyboard(live)
+    halt_nodes_and_bring_them_back(live)
     isolated, others = cut_off_the_leader(live)
     delay_one_direction(live, *others)
 
@@ -156,16 +211,20 @@ def test_failovers_by_keyboard_and_mouse_end_in_a_report_that_names_them(live):
     assert live.read_status(isolated).get("leader") == live.read_status(others[0])["leader"]
     eventually(lambda: live.etcdctl(isolated, "get", "k0"), "a read from the healed node", PATIENCE_S)
 
-    page.click("#finish")
-    page.wait_for_url("**/report")
-    assert page.inner_text("section.verdict b") == "✓ VALID"
-    assert re.fullmatch(r"etcd [\d.]+, 3 nodes, 4 rules", page.inner_text("h1"))
-    assert page.evaluate("0 < raftmonStory.story.workload_end && makeEndingRow(raftmonStory).height > 0")
-    assert live.process.wait(PATIENCE_S) == 0
+    report, server = read_the_report_after_the_run(live)
+    assert report.inner_text("section.verdict b") == "✓ VALID"
+    assert re.fullmatch(r"etcd [\d.]+, 3 nodes, 8 rules", report.inner_text("h1"))
+    report.wait_for_function("() => window.raftmonStory !== undefined")
+    assert report.evaluate("0 < raftmonStory.story.workload_end && makeEndingRow(raftmonStory).height > 0")
 
     incidents = [each for each in live.folder.results()["incidents"] if each["node"] is None]
     causes = [cause for each in incidents for cause in each["causes"]]
     assert f"rule kill-{killed}" in causes
     assert any(cause.startswith("rule cut-") for cause in causes)
-    (kill,) = Recording(live.folder).counters.node_acts
+    kill, *_ = Recording(live.folder).counters.node_acts
     assert kill.packet_ns == kill.done_ns
+
+    shutil.rmtree(live.store)
+    eventually(
+        lambda: not server.is_running() or server.status() == psutil.STATUS_ZOMBIE, "the server's end", PATIENCE_S
+    )

@@ -44,7 +44,11 @@ def run(tmp_path, monkeypatch):
     monkeypatch.setattr(test_operations, "LINKS", LINKS)
     monkeypatch.setattr(RunFolder, "is_live", True)
     folder = RunFolder.create(tmp_path, "run")
-    plan = {"config": {}, "nodes": dict.fromkeys(NAMES, ()), "faults": [{"name": "halves", "start_s": 9000}]}
+    plan = {
+        "config": {},
+        "nodes": dict.fromkeys(NAMES, ("10.0.0.1", None)),
+        "faults": [{"name": "halves", "start_s": 9000, "stop_s": 9001}],
+    }
     folder.save(CONFIG, plan)
     record(folder, "workload began", begin_ns=time.monotonic_ns())
     monitor = Monitor(folder.control_socket)
@@ -123,6 +127,14 @@ def test_a_link_shows_what_is_in_force(run, rule, cuts, effects):
     assert ("n1->n2" in show_links(run, "is_cut"), show_links(run, "effects").get("n1->n2")) == (cuts, effects)
     click(run, "pause")
     assert show_links(run, "rules") == {}
+
+
+def test_a_rule_that_is_added_during_a_pause_is_said_to_be_not_in_force(run):
+    assert click(run, "cut", links=["n1->n2"]) == "cut n1->n2"
+    click(run, "pause")
+    assert click(run, "cut", links=["n2->n3"]) == "cut n2->n3; not in force until you resume the rules"
+    assert "not in force" in click(run, "delay", links=["n1->n3"], ms=5)
+    assert "not in force" in click(run, "add", "n3->n1 drop")
 
 
 def test_without_messages_the_events_show_roles_halts_and_faults(run):

@@ -68,6 +68,14 @@ function listFields(message, operations, run) {
   ];
 }
 
+function describeOmission(table) {
+  if (table.isExcerpt) {
+    const [from, to] = [0, table.length - 1].map((position) => table.getTime(position).toFixed(1));
+    return `, the most that a live page lists: those from ${from} s to ${to} s. Select another time to see others`;
+  }
+  return table.count > table.length ? ` (${(table.count - table.length).toLocaleString("en")} more are left out)` : "";
+}
+
 class Inspector {
   /** `onChange` is called when other messages come into view, or another subject is selected. */
   constructor(onChange) {
@@ -126,8 +134,7 @@ class Inspector {
     diagram.scrollTo(period ? diagram.findTime(period.from) : 0);
 
     const share = positions.length < table.length ? `${positions.length.toLocaleString("en")} of ` : "";
-    const omitted = table.count > table.length ? ` (${(table.count - table.length).toLocaleString("en")} more are left out)` : "";
-    byId("count").textContent = share + formatCount(table.length, "message") + omitted;
+    byId("count").textContent = share + formatCount(table.length, "message") + describeOmission(table);
     diagram.body.dataset.empty = table.length || table.where ? "No message matches the filter." : "No messages were decoded.";
   }
 

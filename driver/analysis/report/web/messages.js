@@ -24,12 +24,13 @@ async function unpackTable(blocks) {
 
 /** Messages in the order of the recording. They are stored by column, and addressed by their position. */
 class MessageTable {
-  constructor(columns = {}, entries = {}, { count = 0, where = "" } = {}) {
+  constructor(columns = {}, entries = {}, { count = 0, where = "", is_excerpt: isExcerpt = false } = {}) {
     this.columns = { id: [], microseconds: [], kind: [], source: [], target: [], ...columns };
     this.entries = { message: [], key: [], ...entries };
     this.length = this.columns.id.length;
     this.count = count; // includes those that the page has no room for
     this.where = where;
+    this.isExcerpt = isExcerpt; // of a live run, whose other messages are not counted
   }
 
   static async unpack(packed) {

@@ -1,6 +1,6 @@
 // Connects the parts of a run's page: the findings, the time charts and the message inspector.
 "use strict";
-/* global Axis, Inspector, MessageTable, Subjects, TimeChart, buildLanes, byId, formatTime, listFoldedRows, listMainRows,
+/* global Axis, Inspector, MessageTable, Subjects, TimeChart, ViewAddress, buildLanes, byId, listFoldedRows, listMainRows,
    listNotes, listSubjects, readOperations, setOptions */
 
 const MOST_MOMENTS = 600;
@@ -14,14 +14,19 @@ class StoryPage {
     this.ink = {};
     this.zoomedView = null; // null: the whole run, even if it grows
     this.followedSpan = null; // a live page shows only so many of the last seconds
+    this.isLive = Boolean(byId("follow"));
     this.isDrawPending = false;
+    this.address = new ViewAddress(this);
     this.inspector = new Inspector(() => this.requestDraw());
     this.charts = [new TimeChart(byId("rows"), this), new TimeChart(byId("more-rows"), this)];
     this.setStory(story);
     this.listen();
 
     // The charts do not wait for the messages.
-    this.ready = this.setMessages(story.messages).then(() => this.inspector.select(this.inspector.subject ?? this.chooseOpening()));
+    this.ready = this.setMessages(story.messages).then(() => {
+      this.inspector.select(this.inspector.subject ?? this.chooseOpening());
+      if (!this.isLive) return this.address.restore();
+    });
   }
 
   listen() {
@@ -36,6 +41,7 @@ class StoryPage {
         this.reveal(this.subjects.findings[finding.dataset.finding]);
       });
 
+    window.addEventListener("message", ({ source, data }) => source === window.parent && data.trace && this.addTrace(data));
     window.addEventListener("resize", () => this.requestDraw());
     window.addEventListener("beforeprint", () => this.draw());
     matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => this.draw());
@@ -110,13 +116,28 @@ class StoryPage {
     this.setView({ from: from + share * span, span });
   }
 
-  select(subject) {
+  async select(subject) {
     const { from, span } = this.view();
     if (subject.t < from || subject.t > from + span) this.setView({ from: subject.t - span / 2, span });
     const moment = this.moments.indexOf(subject);
     byId("moment").value = moment < 0 ? "" : moment;
     this.inspector.select(subject);
-    if (subject.operation && !subject.operation.trace) window.raftmonFilter?.loadTrace(subject);
+    if (subject.operation && !subject.operation.trace) this.requestTrace(subject.operation);
+    await window.raftmonFilter?.loadAround(subject);
+  }
+
+  /** Ask the server, or the page of the store around this report. Without either, the page keeps naming the command. */
+  requestTrace({ index }) {
+    if (window.raftmonFilter) window.raftmonFilter.loadTrace(index);
+    else if (window.parent !== window) window.parent.postMessage({ index }, "*");
+  }
+
+  /** Select an operation again, with its trace. */
+  addTrace({ index, trace }) {
+    const operation = this.inspector.subject?.operation;
+    if (operation?.index !== index) return;
+    operation.trace = trace;
+    this.inspector.select(Subjects.fromOperation(operation));
   }
 
   /** Select a subject, and bring the list into view. */
@@ -128,12 +149,12 @@ class StoryPage {
   }
 
   goTo(t) {
-    this.select(Subjects.fromMoment(`messages at ${formatTime(t)}`, t));
+    this.select(Subjects.fromTime(t));
   }
 
   stepOperation(step) {
     const { operations } = this;
-    const current = operations.indexOf(this.inspector.subject?.operation);
+    const current = operations.findIndex(({ index }) => index === this.inspector.subject?.operation?.index);
     const next = current < 0 ? Axis.lowerBound(operations, ({ t }) => t, this.view().from) : current + step;
     if (operations[next]) this.select(Subjects.fromOperation(operations[next]));
   }
@@ -148,6 +169,7 @@ class StoryPage {
     const style = getComputedStyle(document.documentElement);
     for (const name of COLOURS) this.ink[name] = style.getPropertyValue(`--${name}`).trim();
     for (const chart of this.charts) chart.draw();
+    this.address.requestWrite();
   }
 }
 

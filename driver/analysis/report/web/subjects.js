@@ -148,6 +148,10 @@ const Subjects = {
     };
   },
 
+  fromTime(t) {
+    return Subjects.fromMoment(`messages at ${formatTime(t)}`, t);
+  },
+
   fromMoment(title, t, fields = []) {
     return { title, t, fields: [["time", formatTime(t)], ...fields] };
   },

@@ -1,6 +1,6 @@
 // What the pages of raftmon serve ask their server for: the messages that match a filter, and the trace of an operation.
 "use strict";
-/* global Subjects, byId */
+/* global byId */
 
 class ServerFilter {
   constructor(page) {
@@ -13,7 +13,9 @@ class ServerFilter {
       this.submit();
     });
     byId("where").value = new URLSearchParams(location.search).get("where") ?? "";
-    if (byId("where").value) this.submit();
+    if (!byId("where").value) return;
+    this.submit();
+    if (!page.isLive) this.queue.then(() => page.address.restore()); // another filter clears the selection
   }
 
   submit() {
@@ -21,28 +23,35 @@ class ServerFilter {
     this.queue = this.queue.then(async () => {
       if (!(await this.load(where))) return;
       byId("where-error").hidden = true;
-      history.replaceState(null, "", where ? `?${new URLSearchParams({ where })}` : location.pathname);
+      history.replaceState(null, "", (where ? `?${new URLSearchParams({ where })}` : location.pathname) + location.hash);
     });
   }
 
-  /** Load the newest messages of a live run. */
+  /** Load the messages of a live run again. */
   reload() {
     this.queue = this.queue.then(() => this.load(this.where, { follow: true }));
     return this.queue;
   }
 
-  /** Select an operation again, with its trace. If the server has none, the page keeps naming the command. */
-  async loadTrace(subject) {
-    const { operation } = subject;
-    const response = await fetch(`trace/${operation.index}`).catch(() => null);
-    if (!response?.ok) return;
-    operation.trace = await response.json();
-    if (this.page.inspector.subject === subject) this.page.select(Subjects.fromOperation(operation));
+  /** Select a subject again among the messages of its time, which the excerpt of a live run may lack. */
+  async loadAround(subject) {
+    const { inspector } = this.page;
+    if (!inspector.table.isExcerpt) return;
+    await this.reload();
+    if (inspector.subject?.t === subject.t) inspector.select(inspector.subject);
+  }
+
+  async loadTrace(index) {
+    const response = await fetch(`trace/${index}`).catch(() => null);
+    if (response?.ok) this.page.addTrace({ index, trace: await response.json() });
   }
 
   async load(where, options) {
+    const { subject, chosen } = this.page.inspector;
+    const query = new URLSearchParams({ where });
+    if (where === this.where && (subject ?? chosen)) query.set("at", Math.max((subject ?? chosen).t, 0).toFixed(3));
     try {
-      const response = await fetch(`messages.json?${new URLSearchParams({ where })}`);
+      const response = await fetch(`messages.json?${query}`);
       const body = await response.json();
       if (!response.ok) throw new Error(body.error);
       await this.page.setMessages(body, options);

@@ -93,6 +93,13 @@ def test_what_cannot_be_reconciled_is_marked_and_the_break_has_its_time():
     assert [row[TEXT] for row in drawn["rows"] if row[FLAGS] & 2] == ["read x -> 1"]
 
 
+def test_the_page_says_that_it_marks_one_of_several_cases():
+    result = RegisterChecker().check(broken_history())
+    assert "cases" not in render_page(broken_history(), [result]).partition("</header>")[0]
+    several = Result(Valid.NO, "revisions", "found read (2)", {"anomalies": {"read": 2}})
+    assert "One of 2 cases is marked" in render_page(broken_history(), [result, several])
+
+
 def test_nothing_in_a_value_can_leave_its_place():
     evil = '</script><script>alert(1)</script>@@DATA@@<img src="x">\u2028'
     text = render_page(history(op(0, "write", evil, 0, 1, key=evil)), [Result(Valid.YES, evil, evil)], evil)

@@ -95,6 +95,15 @@ def test_of_a_live_run_the_newest_part_is_read(tmp_path, monkeypatch):
     assert found["operations"]["rows"][-1][0] == whole["operations"]["rows"][-1][0]
 
 
+@pytest.mark.parametrize(("at_s", "first"), [(0.002, 1), (0.05, 30), (0.095, 61), (7, 61)])
+def test_a_live_run_lists_an_excerpt_around_any_moment(tmp_path, monkeypatch, at_s, first):
+    monkeypatch.setattr(message_list, "MAX_LIVE_MESSAGES", 40)
+    record(tmp_path, 100)
+    listed = message_list.pack_messages(Recording.open(tmp_path), 0, [at_s], live=True)
+    assert unpack_column(listed["messages"], "id") == list(range(first, first + 40))
+    assert listed["is_excerpt"]
+
+
 def test_a_write_leads_to_its_entry_and_a_read_of_its_value_does_not(tmp_path):
     events = [("invoke", "write", 7), ("ok", "write", 7), ("invoke", "read", None), ("ok", "read", 7)]
     lines = [
