@@ -1,17 +1,15 @@
 """The file ``applications.jsonl``, which says what the user's programs did in a run.
 
-The first object of the file has its ``format``. Each other one is an ``ApplicationEvent`` without its default values.
+The first object of the file is a ``FileHeader``. Each other one is an ``ApplicationEvent`` without its default values.
 """
 
 from __future__ import annotations
 
 import enum
-from dataclasses import asdict, dataclass
 from pathlib import Path
 
-import orjson
+import msgspec
 
-from raftmon.setup.errors import InputError
 from raftmon.setup.util.format_versions import check_format
 
 APPLICATIONS = "applications.jsonl"
@@ -32,8 +30,13 @@ class EventKind(enum.StrEnum):
     UNREAD = "unread"
 
 
-@dataclass(frozen=True, slots=True)
-class ApplicationEvent:
+class FileHeader(msgspec.Struct):
+    """The first line of the file. ``check_format`` judges its number."""
+
+    format: object
+
+
+class ApplicationEvent(msgspec.Struct, frozen=True, omit_defaults=True):
     """One event of an instance. Times are CLOCK_MONOTONIC.
 
     An action as the holder of ``lock`` happened between ``earliest_ns`` and ``time_ns``. ``text`` describes other
@@ -52,11 +55,6 @@ class ApplicationEvent:
     earliest_ns: int | None = None
     ending: str | None = None
 
-    def to_line(self) -> bytes:
-        """Return the event as a line of the file."""
-        fields = {name: value for name, value in asdict(self).items() if value not in (None, "")}
-        return orjson.dumps(fields, option=orjson.OPT_APPEND_NEWLINE)
-
 
 def read_application_events(folder: Path) -> list[ApplicationEvent]:
     """Return the events of a run, or none if it had no application. A damaged line becomes an ``UNREAD`` event.
@@ -71,15 +69,11 @@ def read_application_events(folder: Path) -> list[ApplicationEvent]:
     with path.open("rb") as lines:
         for number, line in enumerate(lines, 1):
             try:
-                fields = orjson.loads(line)
                 if number == 1:
-                    check_format(path, fields["format"], FORMAT)
+                    check_format(path, msgspec.json.decode(line, type=FileHeader).format, FORMAT)
                 else:
-                    fields["kind"] = EventKind(fields["kind"])
-                    events.append(ApplicationEvent(**fields))
-            except InputError:
-                raise
-            except (ValueError, TypeError, KeyError):
+                    events.append(msgspec.json.decode(line, type=ApplicationEvent))
+            except (msgspec.DecodeError, UnicodeDecodeError):
                 time_ns = events[-1].time_ns if events else 0
                 events.append(ApplicationEvent(EventKind.UNREAD, APPLICATIONS, time_ns, f"is damaged in line {number}"))
     return events

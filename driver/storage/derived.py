@@ -16,17 +16,26 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import orjson
 
-from raftmon.driver.storage.run_folder import json_object
 from raftmon.monitor.raft.database.location import SHARED_MEMORY_FILE
 from raftmon.setup import IMPORTED_NS
+from raftmon.setup.util.records import read_whole_record
 
 DERIVED = "derived.json"
 _FORMAT = 1
 _SOURCE_FOLDERS = [Path(__file__).resolve().parents[2] / name for name in ("adapters", "driver", "monitor", "setup")]
 _IGNORED = frozenset({DERIVED, "report.html", SHARED_MEMORY_FILE, "__pycache__"})
 _SOURCE_SUFFIXES = (".py", ".pyx", ".pxd", ".toml")
+
+
+class _Envelope(msgspec.Struct):
+    """The content of the file. ``digest`` covers the results and their fingerprint."""
+
+    format: int
+    digest: str
+    results: dict[str, Any]
 
 
 class DerivedResults:
@@ -37,9 +46,9 @@ class DerivedResults:
         self._fingerprint = _take_fingerprint(folder) if self._path.is_file() else None
         self._results: dict[str, Any] = {}
         if self._fingerprint is not None:
-            stored = json_object(self._path)
-            if stored.get("format") == _FORMAT and stored.get("digest") == self._digest(stored.get("results")):
-                self._results = stored["results"]
+            stored = read_whole_record(self._path, _Envelope)
+            if stored is not None and stored.format == _FORMAT and stored.digest == self._digest(stored.results):
+                self._results = stored.results
 
     @classmethod
     def create(cls, folder: Path, results: Mapping[str, Any]) -> None:
@@ -61,7 +70,7 @@ class DerivedResults:
         # The file is rewritten in place to keep its owner under sudo. The digest reveals a torn write.
         with contextlib.suppress(OSError, orjson.JSONEncodeError):
             plain = orjson.loads(orjson.dumps(self._results, option=orjson.OPT_SERIALIZE_NUMPY))
-            content = orjson.dumps({"format": _FORMAT, "digest": self._digest(plain), "results": plain})
+            content = msgspec.json.encode(_Envelope(_FORMAT, self._digest(plain), plain))
             with open(os.open(self._path, os.O_WRONLY | os.O_TRUNC | os.O_NOFOLLOW), "wb") as file:
                 file.write(content)
 

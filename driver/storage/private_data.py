@@ -29,6 +29,13 @@ _FILES_WITH_ARGUMENTS = (CONFIG, "plan.json", RESULTS, "events.jsonl", "applicat
 _FILES_OF_PROGRAMS = ("applications.jsonl", "clients.pcapng")
 
 
+class _PrivateCommands(msgspec.Struct):
+    """The content of ``private-commands.json``."""
+
+    format: int = _COMMANDS_FORMAT
+    programs: tuple[str, ...] | None = None
+
+
 def note_user_backup(folder: RunFolder) -> None:
     """Record that the nodes got data from outside the run."""
     if (folder.path / CONFIG).exists():
@@ -111,7 +118,7 @@ def _without_arguments(value: Any) -> Any:
 def save_private_commands(folder: RunFolder, programs: Sequence[str]) -> None:
     """Keep the commands for a replay, if the run's other files lack their arguments."""
     if programs and list_secrets():
-        folder.save(_COMMANDS, {"format": _COMMANDS_FORMAT, "programs": programs})
+        folder.save(_COMMANDS, msgspec.to_builtins(_PrivateCommands(programs=tuple(programs))))
 
 
 def read_private_commands(folder: RunFolder) -> tuple[str, ...] | None:
@@ -119,10 +126,9 @@ def read_private_commands(folder: RunFolder) -> tuple[str, ...] | None:
     saved = folder.read(_COMMANDS)
     check_format(folder.path / _COMMANDS, saved.get("format", _COMMANDS_FORMAT), _COMMANDS_FORMAT)
     try:
-        programs: tuple[str, ...] | None = msgspec.convert(saved.get("programs"), tuple[str, ...] | None)
+        return msgspec.convert(saved, _PrivateCommands).programs
     except msgspec.ValidationError as error:
         raise InputError(f"{folder.path / _COMMANDS} has programs that no run of raftmon writes: {error}") from error
-    return programs
 
 
 def collect_own_texts(recording: Recording) -> set[str] | None:

@@ -21,6 +21,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import orjson
 import psutil
 
@@ -33,6 +34,7 @@ from raftmon.setup.process.sandbox import enter, inside, is_private, own_to_call
 from raftmon.setup.util.format_versions import is_run_config, run_config
 from raftmon.setup.util.json_lines import json_lines as json_lines
 from raftmon.setup.util.json_lines import json_objects as json_objects
+from raftmon.setup.util.records import read_whole_record
 from raftmon.setup.util.run_log import RunLog
 from raftmon.setup.version import read_version
 
@@ -94,6 +96,13 @@ def enter_sandbox() -> None:
 def _ignore_missing(_function: Any, _path: str, error: Any) -> None:
     if not isinstance(error[1], FileNotFoundError):
         raise error[1]
+
+
+class _OuterProcess(msgspec.Struct):
+    """The content of ``live.json``. The time of its start tells the process from a later one with the same pid."""
+
+    outer_pid: int
+    started: float
 
 
 class RunFolder:
@@ -187,7 +196,7 @@ class RunFolder:
         """Write ``live.json`` if this is a sandbox, so that other commands see that the run is live."""
         if _OUTER_PID in os.environ:
             pid, started = os.environ[_OUTER_PID].split()
-            self.save(LIVE, {"outer_pid": int(pid), "started": float(started)})
+            self.save(LIVE, msgspec.to_builtins(_OuterProcess(int(pid), float(started))))
 
     def withdraw(self) -> None:
         """Remove ``live.json``, because the run is over."""
@@ -197,11 +206,10 @@ class RunFolder:
     @property
     def is_live(self) -> bool:
         """Whether the run is in progress: the process that it recorded is still running."""
-        live = self.load(LIVE)
+        live = read_whole_record(self.path / LIVE, _OuterProcess)
         try:
-            # The time of its start distinguishes it from a later process with the same pid.
-            return bool(abs(psutil.Process(live["outer_pid"]).create_time() - live["started"]) < 1.0)
-        except (TypeError, KeyError, ValueError, psutil.Error):
+            return live is not None and abs(psutil.Process(live.outer_pid).create_time() - live.started) < 1.0
+        except (ValueError, psutil.Error):
             return False
 
     @property

@@ -13,8 +13,10 @@ import os
 import re
 import secrets
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
+
+import msgspec
 
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.node_data import tidy
@@ -24,12 +26,12 @@ from raftmon.driver.storage.run_folder import (
     RESULTS,
     RunFolder,
     is_own_file,
-    json_object,
     list_runs,
 )
 from raftmon.monitor.raft.database.location import MESSAGES_FILE, SHARED_MEMORY_FILE, WAL_FILE
 from raftmon.setup.errors import InputError, is_full
 from raftmon.setup.process.sandbox import own_to_caller
+from raftmon.setup.util.records import read_whole_record
 from raftmon.setup.util.waiting import until
 
 _FORMAT = 1
@@ -43,14 +45,15 @@ _LAST_WRITES_NS = 1_000_000_000
 _DYING_S = 1.0
 
 
-@dataclass(frozen=True, slots=True)
-class _Mark:
+class _Mark(msgspec.Struct, frozen=True):
     """``invocation`` is the name of a lock. ``files`` has each file's size and time, or is None until the test ends."""
 
+    note: str
+    format: int
     path: str
     inode: int
     invocation: str
-    files: dict[str, list[int]] | None = None
+    files: dict[str, list[int]] | None
 
 
 @dataclass(slots=True)
@@ -131,13 +134,15 @@ def _is_running(lock: Path) -> bool:
 
 def mark_replaceable(folder: RunFolder, invocation: str) -> None:
     """Let a later ``raftmon test`` remove this new run, once ``invocation`` has ended."""
-    _write_mark(folder, _Mark(str(folder.path.resolve()), folder.path.stat().st_ino, invocation))
+    _write_mark(
+        folder, _Mark(_NOTE, _FORMAT, str(folder.path.resolve()), folder.path.stat().st_ino, invocation, files=None)
+    )
 
 
 def seal(folder: RunFolder) -> None:
     """Record the files of a marked run whose test has ended, so that later changes can be recognised."""
     if mark := _read_mark(folder):
-        _write_mark(folder, replace(mark, files=_list_files(folder)))
+        _write_mark(folder, msgspec.structs.replace(mark, files=_list_files(folder)))
 
 
 def keep_for_good(folder: RunFolder) -> None:
@@ -146,17 +151,15 @@ def keep_for_good(folder: RunFolder) -> None:
 
 
 def _write_mark(folder: RunFolder, mark: _Mark) -> None:
-    folder.save(REPLACEABLE, {"note": _NOTE, "format": _FORMAT, **asdict(mark)})
+    folder.save(REPLACEABLE, msgspec.to_builtins(mark))
 
 
 def _read_mark(folder: RunFolder) -> _Mark | None:
     """Return the mark if it was made for this very folder. Marks without a format do not say who made them."""
-    match json_object(folder.path / REPLACEABLE):
-        case {"path": str(path), "inode": int(inode), "invocation": str(name), "files": dict() | None as files} as mark:
-            is_understood = mark.get("format") == _FORMAT and _LOCK.fullmatch(name)
-            if is_understood and (path, inode) == (str(folder.path.resolve()), folder.path.stat().st_ino):
-                return _Mark(path, inode, name, files)
-    return None
+    mark = read_whole_record(folder.path / REPLACEABLE, _Mark)
+    if mark is None or mark.format != _FORMAT or not _LOCK.fullmatch(mark.invocation):
+        return None
+    return mark if (mark.path, mark.inode) == (str(folder.path.resolve()), folder.path.stat().st_ino) else None
 
 
 def _list_files(folder: RunFolder) -> dict[str, list[int]]:

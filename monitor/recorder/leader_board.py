@@ -12,11 +12,10 @@ import sqlite3
 import time
 import zlib
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-import orjson
+import msgspec
 
 from raftmon.monitor.raft.database.query import GroupLeader, find_group_leader, leader_heard
 from raftmon.monitor.raft.database.reading import WANTED, open_messages, want
@@ -55,8 +54,7 @@ class HeadScan(Protocol):
         """Return what was seen on each link, by link ID."""
 
 
-@dataclass(frozen=True, slots=True)
-class Heads:
+class Heads(msgspec.Struct, frozen=True, array_like=True):
     """The leader, and how far messages are decoded. Times are CLOCK_MONOTONIC.
 
     ``leader`` last sent messages of a leader in ``term``, at ``heard_ns``. It is None if no node did, or if this node
@@ -135,7 +133,7 @@ class BoardWriter:
     def write(self, heads: Sequence[LinkHeads], decoded_ns: int, now_ns: int) -> None:
         """Write the current leader."""
         leader, term, heard_ns, nodes = leader_of(self._links, heads) if self.known and heads else (None, 0, 0, ())
-        text = orjson.dumps([self.known, leader, term, heard_ns, nodes[:64], decoded_ns, now_ns])
+        text = msgspec.json.encode(Heads(self.known, leader, term, heard_ns, nodes[:64], decoded_ns, now_ns))
         os.pwrite(self._file, b"%08x%08x" % (len(text), zlib.crc32(text)) + text, 0)
 
     def wanted(self, within_s: float) -> bool:
@@ -165,8 +163,7 @@ def read_heads(folder: Path) -> Heads | None:
             return None
         text = raw[16 : 16 + size]
         if len(text) == size and zlib.crc32(text) == checksum:
-            known, leader, term, heard_ns, nodes, decoded_ns, now_ns = orjson.loads(text)
-            return Heads(known, leader, term, heard_ns, tuple(nodes), decoded_ns, now_ns)
+            return msgspec.json.decode(text, type=Heads)
     return None
 
 

@@ -11,6 +11,7 @@ import dataclasses
 import types
 import typing
 import warnings
+from pathlib import Path
 from typing import Any, TypeVar
 
 import msgspec
@@ -20,6 +21,14 @@ Record = TypeVar("Record")
 
 class DamageWarning(RuntimeWarning):
     """A part of a stored file was left out."""
+
+
+def read_whole_record(path: Path, record_type: type[Record]) -> Record | None:
+    """Return the record in a file that is no evidence, such as a mark or a cache. None if it is missing or damaged."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=record_type)
+    except (OSError, msgspec.DecodeError, UnicodeDecodeError):
+        return None
 
 
 def convert_intact_parts(content: object, record_type: type[Record], file_name: str) -> Record:

@@ -6,9 +6,9 @@ import threading
 from collections import Counter
 from pathlib import Path
 
-import orjson
+import msgspec
 
-from raftmon.driver.storage.applications import APPLICATIONS, FORMAT, ApplicationEvent, EventKind
+from raftmon.driver.storage.applications import APPLICATIONS, FORMAT, ApplicationEvent, EventKind, FileHeader
 
 MOST_REPORTS = 500_000
 _REPORTS = (EventKind.HOLDER, EventKind.RELEASED, EventKind.UNREAD)
@@ -37,8 +37,8 @@ class ApplicationJournal:
 
             with self._path.open("ab") as file:
                 if not file.tell():
-                    file.write(orjson.dumps({"format": FORMAT}, option=orjson.OPT_APPEND_NEWLINE))
-                file.write(event.to_line())
+                    file.write(msgspec.json.encode(FileHeader(FORMAT)) + b"\n")
+                file.write(msgspec.json.encode(event) + b"\n")
             self._track(event)
 
     def _track(self, event: ApplicationEvent) -> None:
