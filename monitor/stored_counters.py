@@ -61,6 +61,9 @@ class RuleWindowRow(Struct, frozen=True, omit_defaults=True):
     hits: int
     links: list[str]
     leaky: bool = False
+    fault_id: str = ""
+    """The fault that the rule carries out. Empty for other rules, and for that which silences a dead node's host."""
+    delay_s: float | None = None
     hit_links: list[str] | None = None
     hit_kinds: list[str] = []
     mechanisms: list[str] | None = None
@@ -78,6 +81,8 @@ class RuleHitsRow(Struct, frozen=True, omit_defaults=True):
     stop_ns: int | None
     ends_with_hit: bool = False
     """It is not known when the rule was in force, so the two times above are those of its first and last hit."""
+    fault_id: str = ""
+    delay_s: float | None = None
     longest_delay_s: float | None = None
     hit_links: list[str] | None = None
     hit_kinds: list[str] = []

@@ -319,7 +319,7 @@ def _is_part_of(step: ActedFault, fault: ActedFault, requested_ns: int) -> bool:
 
 def _add_steps(fault: ActedFault, steps: list[ActedFault], row: Mapping[str, Any]) -> ActedFault:
     """Give a fault the times of the signals and rules that carried it out."""
-    periods = tuple(_read_repeated_cut(cut, steps) for cut in row.get("cuts") or ())
+    periods = tuple(_read_repeated_cut(cut, steps) for cut in _list_row_cuts(row))
     if Mechanism.MEMBERS in fault.mechanisms and "completed_ns" not in row:  # earlier releases dated it by its end
         fault = fault._replace(start_ns=row["start_ns"])
     delays_s = [step.delay_s or 0 for step in steps]
@@ -331,6 +331,10 @@ def _add_steps(fault: ActedFault, steps: list[ActedFault], row: Mapping[str, Any
         in_force=periods or None,
         kinds=fault.kinds.union(*(step.kinds for step in steps)),
     )
+
+
+def _list_row_cuts(row: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    return row.get("cuts") or [InForce(*period)._asdict() for period in row.get("in_force", ())]
 
 
 def _add_calls(fault: ActedFault, log: RunLog) -> ActedFault:

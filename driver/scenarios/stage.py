@@ -186,7 +186,7 @@ class Stage:
         for fault in (record.to_json() for record in records):
             if sentence := describe_failure(fault) if fault["error"] else describe_unmet_fault(fault):
                 self.cluster.activity.warnings.add(Notice(sentence, is_unmet=True))
-        return [record.effect.sentence for record in records if record.effect is not None]
+        return [record.did for record in records if record.did is not None]
 
     def read_back(self, workload: str | None = None) -> None:
         """Read the workload's data through every node, as the last phase of a run does: its keys, or its queues."""

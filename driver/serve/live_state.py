@@ -29,10 +29,9 @@ from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.stored_counters import Counters, RuleOwner, parse_counters
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Link
-from raftmon.setup.util.events import NodeKilled, NodeStarted, RuleSignalled, RunEnded, Status, WorkloadBegan
+from raftmon.setup.util.events import LIVE_PAGE, NodeKilled, NodeStarted, RuleSignalled, RunEnded, Status, WorkloadBegan
 from raftmon.setup.util.run_log import Halt, RunLog
 
-_AUTHOR = "raftmon serve"
 _MOST_PLANNED = 3
 
 
@@ -80,7 +79,7 @@ class LinkView:
 
 def connect(folder: RunFolder) -> MonitorClient:
     """Return a client of a run's monitor. Raises InputError if none answers."""
-    return MonitorClient(folder.control_socket, _AUTHOR, timeout_s=5.0)
+    return MonitorClient(folder.control_socket, LIVE_PAGE, timeout_s=5.0)
 
 
 def read_clock_s(recording: Recording) -> float:

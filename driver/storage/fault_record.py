@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -90,6 +90,7 @@ class FaultRecord(msgspec.Struct):
     wait_ns: int = 0  # how long a slow disk delays each call
     peers: str | None = None  # what the other nodes saw of its first kill
     at_sender: bool = False  # its dropped packets never reached the monitor
+    is_leaky: bool = False  # packets could pass this rule, because it was paused or came after an ``accept``
     is_in_monitor: bool = False  # rules carry it out, so a pause of the rules interrupts it
 
     # Its course. Between ``requested_ns`` and its first act, it may have waited for a leader.
@@ -109,6 +110,7 @@ class FaultRecord(msgspec.Struct):
     never_due: bool = False  # the run ended before its time
     lacked_leader: bool = False
     error: str | None = None
+    heal_timed_out: bool = False  # ``error`` only states that its thread did not end in time
 
     # The evidence of its effect.
     receipt: ReceiptRow | None = None
@@ -125,6 +127,10 @@ class FaultRecord(msgspec.Struct):
 
     def __hash__(self) -> int:
         return hash((self.id, self.name))
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the row for results.json."""
+        return msgspec.json.decode(msgspec.json.encode(self), type=dict[str, Any])
 
     @property
     def has_begun(self) -> bool:

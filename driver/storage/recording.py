@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -26,9 +26,12 @@ import msgspec
 from raftmon.driver.storage.applications import ApplicationEvent, read_application_events
 from raftmon.driver.storage.clock import Zero, find_began_ns, find_wall_offset_ns, find_zero
 from raftmon.driver.storage.config import Config, StoredSettings
+from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.driver.storage.faults import group_acts, list_acts, list_logged_faults
 from raftmon.driver.storage.monitor_config import read_monitor_config
 from raftmon.driver.storage.older_runs.config import upgrade_config
 from raftmon.driver.storage.older_runs.counters import upgrade_counters
+from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults, upgrade_fault_row
 from raftmon.driver.storage.older_runs.results import upgrade_content
 from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
@@ -128,6 +131,24 @@ class Recording:
     def log(self) -> RunLog:
         """What the driver did to the nodes, and what they reported."""
         return self.folder.read_log()
+
+    @cached_property
+    def faults(self) -> list[FaultRecord]:
+        """All that acted on the cluster, in the order of time: faults, the steps of a test, and rules of every kind.
+
+        It lacks the planned faults that never began, which are in ``results.faults``.
+        """
+        rows = [upgrade_fault_row(row) for row in self.results.faults]
+        return self.complete_faults(convert_intact_parts(rows, list[FaultRecord], RESULTS), self.counters)
+
+    def complete_faults(self, records: Sequence[FaultRecord], counters: Counters) -> list[FaultRecord]:
+        """Return ``faults`` from records and counters that are not stored yet, such as those of a live monitor."""
+        logged = list(list_logged_faults(self.log))
+        records = number_faults(records, logged)
+        known_ids = {record.id for record in records}
+        records += [fault for fault in logged if fault.id not in known_ids]
+        acts = guess_owners(records, list(list_acts(self.log, counters)), counters)
+        return group_acts(records, acts, self.log, counters)
 
     @cached_property
     def history(self) -> History:

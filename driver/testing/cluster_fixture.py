@@ -9,11 +9,11 @@ import shlex
 import sqlite3
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 from signal import SIGKILL, SIGTERM
-from typing import Any, cast
+from typing import Any
 
 from raftmon.adapters.base import Client, open_client
 from raftmon.adapters.capabilities import Backups
@@ -32,22 +32,19 @@ from raftmon.driver.run.cluster.health import nodes_answering
 from raftmon.driver.run.faults.base import (
     ActedReceipt,
     Effect,
-    Fault,
     Receipt,
-    Target,
     Unavailable,
     has_instant_receipt,
     of_rules,
     receipt_of,
-    started,
 )
 from raftmon.driver.run.faults.disks import PowerCut
 from raftmon.driver.run.faults.grudges import between
-from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
-from raftmon.driver.run.faults.injector import FaultInjector
+from raftmon.driver.run.faults.injector import FaultInjector, Injection
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
-from raftmon.driver.run.faults.schedule import PlannedFault, fault_and_options
-from raftmon.driver.run.faults.worker import FaultRecord
+from raftmon.driver.run.faults.schedule import fault_and_options
+from raftmon.driver.run.faults.steps import CutStep
+from raftmon.driver.storage.fault_record import FaultOwner, FaultRecord
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.stored_results import KnownBugRow
 from raftmon.driver.testing.blocks import ActiveFault, block
@@ -116,7 +113,10 @@ class TestCluster:
 
     def __init__(self, cluster: Cluster, client_timeout_s: float = 5.0) -> None:
         self.inner = cluster
-        self.activity = Activity(time.monotonic_ns(), has_outside_backup=bool(cluster.restore_count))
+        self._injector = FaultInjector(cluster, are_nested=True)
+        self.activity = Activity(
+            time.monotonic_ns(), self._injector.records, has_outside_backup=bool(cluster.restore_count)
+        )
         cluster.begin_clock(self.activity.began_ns)
         cluster.own_client_hosts.clear()
         self.spent = False
@@ -131,11 +131,9 @@ class TestCluster:
         self._former_clients: list[Client] = []  # the test may still hold these
         self._down_as: dict[str, list[str]] = {}  # the nodes that were killed or stopped by their role
         self._paused_as: dict[str, list[str]] = {}
-        self._injector = FaultInjector(cluster)
         self._cut_numbers = itertools.count(1)
-        self._cuts: dict[str, tuple[FaultRecord, Place | None]] = {}
-        self._faults_in_force: list[tuple[Fault, FaultRecord]] = []
-        self._holds = NodeHolds(are_nested=True)
+        self._cuts: dict[str, tuple[Injection, Place | None]] = {}
+        self._faults_in_force: list[Injection] = []
         self._events: EventWriter | None = None
         self._processes = itertools.count(FIRST_PROCESS)
         self._backups_ns: dict[Path, int] = {}  # when each was taken
@@ -573,30 +571,27 @@ class TestCluster:
             raise InputError(f"{call} would cut no link, because it leaves no host on one of the sides")
 
         name = f"cut-{next(self._cut_numbers)}"
-        record = FaultRecord(PlannedFault(name, 0.0, 0.0), time.monotonic_ns())
-        effect = self._injector.begin("cut", name, links=links, how=how)
-        effect = replace(effect, nodes=tuple(dict.fromkeys(hosts)))
-        self._record_start(record, effect)
-        self._cuts[name] = record, find_caller()
+        step = CutStep("cut", name, links=links, how=how, hosts=hosts)
+        cut = self._injector.prepare(step, FaultRecord(name, owner=FaultOwner.TEST))
+        effect = cut.start(Random(0))
+        self._cuts[name] = cut, find_caller()
         return ActiveFault(effect, functools.partial(self._heal_cut, name))
 
     def heal(self) -> None:
         """Restore all links that ``cut`` and ``isolate`` cut."""
-        for name in self._injector.subjects("cut"):
+        for name in list(self._cuts):
             self._heal_cut(name)
 
     def _heal_cut(self, name: str) -> None:
-        if (receipt := self._injector.heal("cut", name)) is not None:
-            record, _ = self._cuts[name]
-            record.stop_ns = time.monotonic_ns()
-            self.inner.log.record(record.to_heal_event(receipt))
-            self._check_cut(name, receipt)
+        if name in self._cuts:
+            cut, place = self._cuts.pop(name)
+            receipt = receipt_of(cut.fault, self.inner)
+            cut.heal(receipt)
+            self._check_cut(cut, receipt, place)
 
-    def _check_cut(self, name: str, receipt: Receipt) -> None:
-        record, place = self._cuts.pop(name)
-        effect = record.effect
-        assert effect is not None
-        self.activity.warnings.check_fault(effect.sentence, effect, receipt, place, self.inner.topology)
+    def _check_cut(self, cut: Injection, receipt: Receipt, place: Place | None) -> None:
+        assert cut.effect is not None
+        self.activity.warnings.check_fault(cut.effect.sentence, cut.effect, receipt, place, self.inner.topology)
 
     @block("cluster.fault")
     def fault(self, name: str, seed: int | None = None, **options: object) -> Iterator[Effect]:
@@ -617,54 +612,41 @@ class TestCluster:
         if kind.asks_for_leader(texts):
             self._require_visible_leader()
 
-        record = FaultRecord(PlannedFault(name, 0.0, 0.0, texts), time.monotonic_ns(), hard=kind.hard)
-        self._faults_in_force.append((fault, record))
-        holder = HoldingTarget(self.inner, self._holds)
-        target = cast(Target, holder)
+        record = FaultRecord(name, owner=FaultOwner.TEST, options=texts, hard=kind.hard)
+        injection = self._injector.prepare(fault, record)
+        self._faults_in_force.append(injection)
         try:
-            effect = started(fault, target, self.make_random() if seed is None else Random(seed))
-            self._record_start(record, effect)
-            yield effect
+            yield injection.start(self.make_random() if seed is None else Random(seed))
         finally:
-            self._faults_in_force.remove((fault, record))
-            self._heal_fault(fault, record, place, target)
-            holder.release_nodes()
+            self._faults_in_force.remove(injection)
+            self._heal_fault(injection, place)
 
-    def _record_start(self, record: FaultRecord, effect: Effect) -> None:
-        record.begin(effect)
-        self.activity.faults.append(record)
-        self.inner.log.record(record.to_start_event())
-
-    def _heal_fault(self, fault: Fault, record: FaultRecord, place: Place | None, target: Target) -> None:
+    def _heal_fault(self, injection: Injection, place: Place | None) -> None:
         """Heal a fault, and log its receipt. Only a receipt that the test has requested counts for the verdict."""
-        receipt = record.receipt
-        if receipt is None and record.effect is not None and has_instant_receipt(fault):
+        fault, effect, receipt = injection.fault, injection.effect, injection.receipt
+        if receipt is None and effect is not None and has_instant_receipt(fault):
             receipt = receipt_of(fault, self.inner)
 
-        effect = record.effect
         # Other inconclusive receipts only mean that a fault gives no evidence.
         if receipt and effect and (effect.links or receipt.met_nothing or receipt.verdict == "mismatch"):
-            self.activity.warnings.check_fault(record.planned.name, effect, receipt, place, self.inner.topology)
+            self.activity.warnings.check_fault(injection.record.name, effect, receipt, place, self.inner.topology)
 
         if effect and isinstance(fault, PowerCut):  # some adapters' clients notice a reset only by a failed request
             for key in [key for key in self._clients if key[1] in effect.nodes]:
                 self._former_clients.append(self._clients.pop(key))
 
-        record.stop(fault, target)
-        self.inner.log.record(record.to_heal_event(receipt))
+        injection.heal(receipt)
 
     @property
     def fault_count(self) -> int:
         """The number of ``fault`` blocks and cuts that are active."""
-        return len(self._faults_in_force) + len(self._injector.subjects("cut"))
+        return len(self._faults_in_force) + len(self._cuts)
 
     def receipt(self) -> Receipt:
         """Return the evidence that the fault of the innermost ``fault`` block has acted, and save it with the run."""
         if not self._faults_in_force:
             raise RaftmonError("no fault is in force: call cluster.receipt() inside `with cluster.fault(...)`")
-        fault, record = self._faults_in_force[-1]
-        record.receipt = receipt_of(fault, self.inner)
-        return record.receipt
+        return self._faults_in_force[-1].take_receipt()
 
     def answering(self, timeout_s: float = 1.0) -> list[str]:
         """Return the nodes that serve requests now, in order."""
@@ -684,8 +666,8 @@ class TestCluster:
     def close(self) -> None:
         """Close the test's own clients, and check the effect of the cuts that are still in force."""
         with contextlib.suppress(RaftmonError):  # the monitor has died
-            for name in list(self._cuts):
-                self._check_cut(name, ActedReceipt(*of_rules(self.inner, name)))
+            for name, (cut, place) in list(self._cuts.items()):
+                self._check_cut(cut, ActedReceipt(*of_rules(self.inner, name)), place)
         for client in (*self._clients.values(), *self._former_clients, *self._recorded):
             client.close()
         if self._events is not None:

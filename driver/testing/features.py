@@ -312,5 +312,5 @@ def use_features(cluster: TestCluster) -> Iterator[Traffic | None]:
         try:
             yield traffic
         finally:
-            faults = [record.planned.name for record in cluster.activity.faults[earlier_faults:]]
+            faults = [record.name for record in cluster.activity.faults[earlier_faults:]]
             judge.occasion = f"after {', '.join(faults) or 'the faults of this test'}"

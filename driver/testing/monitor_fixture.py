@@ -66,10 +66,10 @@ class TestMonitor(MonitorClient):
             if other in (name, f"{name}.message") and counts.packets:
                 self._cluster.activity.warnings.observing_rules.add(other)
 
-    def add_all(self, rules: Iterable[Rule], owner: RuleOwner = RuleOwner.USER) -> list[str]:
+    def add_all(self, rules: Iterable[Rule], owner: RuleOwner = RuleOwner.USER, fault_id: str = "") -> list[str]:
         """Add several rules at once, between two packets. Return their names."""
         listed = list(rules)
-        names = super().add_all(listed, owner)
+        names = super().add_all(listed, owner, fault_id)
         for name, rule in zip(names, listed, strict=False):
             self._cluster.activity.warnings.watch_rule(name, rule)
         return names

@@ -19,20 +19,20 @@ def parse_owner(value: object) -> RuleOwner:
     return RuleOwner(str(value))
 
 
-def assign_owner(rule: Rule, owner: RuleOwner, tallies: Tallies) -> Rule:
+def assign_owner(rule: Rule, owner: RuleOwner, fault_id: str, tallies: Tallies) -> Rule:
     """Return the rule with its owner. raftmon's own rule gets another name if its name has another owner."""
     if owner is RuleOwner.USER:
         return rule
     other_names = (f"{rule.name[:_LONGEST_STEM]}-{number}" for number in itertools.count(2))
     names = itertools.chain([rule.name], other_names)
     name = next(name for name in names if _find_owner(name, tallies) in (None, owner))
-    return replace(rule, name=name, owner=owner)
+    return replace(rule, name=name, owner=owner, fault_id=fault_id)
 
 
 def keep_owner(rule: Rule, tallies: Tallies) -> Rule:
     """Return the rule with its earlier owner, if a user sets a rule again that the monitor had listed."""
     known = tallies.find_rule(rule.name)
-    return known if known is not None and known == replace(rule, owner=known.owner) else rule
+    return known if known is not None and known == replace(rule, owner=known.owner, fault_id=known.fault_id) else rule
 
 
 def check_names(ruleset: RuleSet, tallies: Tallies) -> None:

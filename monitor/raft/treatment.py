@@ -103,6 +103,7 @@ _PACKET_STEPS = {
         rf"(?:delay|[\w-]+: held|held) (?P<ms>\d+(?:\.\d+)?(?:e\+\d+)?) ms|reorder|{WAITS_ITS_TURN}"
     ),
 }
+_REWRITTEN_TERM = re.compile(r"rewrite \w+ term \S+ index \S+ \((?:[^)]*?; )??term \d+ -> (?P<term>\d{1,20})[;)]")
 _EXPORTED_MESSAGES = re.compile(r"; Msg\w+ \S+->\S+ term .*")  # `raftmon export` appends them to a comment
 
 
@@ -227,6 +228,12 @@ def parse_treatment(comment: str) -> Treatment:
         elif part not in ("", SAME, UNCHANGED):
             steps.append(_parse_step(part))
     return Treatment(tuple(steps), user_comment, tuple(reports))
+
+
+def find_rewritten_term(steps: str) -> int | None:
+    """Return the term that a rule gave a message, from the column ``verdict``. None if its term was not changed."""
+    rewrite = _REWRITTEN_TERM.search(steps)
+    return None if rewrite is None else int(rewrite["term"])
 
 
 def _parse_position(match: re.Match[str]) -> StreamPosition | None:

@@ -39,6 +39,8 @@ class RunEvent:
 
 EventT = TypeVar("EventT", bound=RunEvent)
 _KINDS: dict[str, type[RunEvent]] = {}
+LIVE_PAGE = "raftmon serve"
+"""The author of the requests that a click on the live page makes."""
 _SIGNALS = ("killed", "paused", "resumed", "frozen")
 _PLAIN_TYPES: dict[str, Any] = {"str": str, "int": int, "float": int | float, "bool": bool, "list": list, "dict": dict}
 
@@ -184,9 +186,10 @@ class NodeStarted(NodeEvent):
 
 @_event()
 class NodeHalted(NodeEvent):
-    """A node has ended or stopped running, ``took_ns`` after the driver's signal."""
+    """A node has ended or stopped running, ``took_ns`` after the signal of the fault with ``fault_id``."""
 
     took_ns: int = 0
+    fault_id: str = ""
 
 
 @_event("node killed")
@@ -334,9 +337,10 @@ class StatusUnknown(RunEvent):
 
 @_event()
 class FaultEvent(RunEvent):
-    """A step in the life of the fault with the name ``fault``."""
+    """A step in the life of the fault with the name ``fault``. Its signals and rules carry its ``fault_id``."""
 
     fault: str
+    fault_id: str = ""
     sentence: str = ""
 
 
@@ -359,7 +363,12 @@ class FaultStarted(FaultEvent):
     """A fault is in force on ``nodes``. ``lost_data`` says what each node's disk lost. See ``FaultRecord``."""
 
     effect: str = ""
+    owner: Literal["plan", "test"] = "plan"
+    hard: str = ""
     nodes: list[str] = dataclasses.field(default_factory=list)
+    links: list[str] = dataclasses.field(default_factory=list)
+    mechanisms: list[str] = dataclasses.field(default_factory=list)
+    wait_ns: int = 0
     lost_data: dict[str, str]
     changes_members: bool
     leader_witness: str | None = None
@@ -424,6 +433,7 @@ class StepReceipt(RunEvent):
     """The receipt of a ``step`` of a search or a test, such as ``kill n1``."""
 
     step: str
+    fault_id: str = ""
     receipt: str
     shown_by: str
 
@@ -437,6 +447,7 @@ class FaultRulesAdded(RunEvent):
 
     name: str
     rules: list[str]
+    fault_id: str = ""
 
 
 @_event("rules removed")
@@ -453,6 +464,7 @@ class SendersCut(RunEvent):
 
     name: str
     links: list[str]
+    fault_id: str = ""
 
 
 @_event("links joined at senders")
@@ -594,9 +606,10 @@ class ClockBegan(Requested):
 
 @_event("kill-requested")
 class KillRequested(Requested):
-    """A user has had the monitor kill a node. ``RuleSignalled`` has the time of the signal."""
+    """A user has had the monitor kill a node. The ``RuleSignalled`` of the rule ``name`` has the time."""
 
     node: str
+    name: str = ""
 
 
 @_event("start-requested")
@@ -671,6 +684,7 @@ class RuleAdded(RulesChanged):
     """``rule`` is a line, an object, or the lines of those rules that had waited for a leader."""
 
     rule: Any
+    name: str = ""
 
 
 @_event("rules-added")

@@ -84,6 +84,7 @@ class FaultPeriod(LoggedPeriod):
     """A time in which a fault was in force. ``started`` has its name and its effect."""
 
     started: FaultStarted
+    healed: FaultHealed | None = None
 
 
 @dataclass(kw_only=True)
@@ -91,6 +92,7 @@ class SenderCutPeriod(LoggedPeriod):
     """A time in which no packet of ``links`` left its sender."""
 
     links: list[str]
+    fault_id: str
 
 
 @dataclass(kw_only=True)
@@ -201,7 +203,9 @@ class RunLog:
             case FaultHealed():
                 self._heal(event)
             case SendersCut():
-                self._cut[event.name] = SenderCutPeriod(start_ns=event.time_ns, links=event.links)
+                self._cut[event.name] = SenderCutPeriod(
+                    start_ns=event.time_ns, links=event.links, fault_id=event.fault_id
+                )
                 self.sender_cuts.append(self._cut[event.name])
             case SendersJoined():
                 _end(self._cut, event.name, event.time_ns)
@@ -215,9 +219,11 @@ class RunLog:
         self._leading[status.node].term = status.term or 0
 
     def _heal(self, healed: FaultHealed) -> None:
-        """End the oldest fault of this name that is in force."""
+        """End the fault with this id, or if the event has none, the oldest of its name that is in force."""
         for fault in self.faults:
-            if fault.stop_ns is None and fault.started.fault == healed.fault:
+            is_named = fault.started.fault == healed.fault and healed.fault_id in ("", fault.started.fault_id)
+            if fault.stop_ns is None and is_named:
+                fault.healed = healed
                 fault.stop_ns = healed.time_ns
                 return
 

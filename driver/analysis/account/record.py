@@ -56,11 +56,18 @@ class Reason(StrEnum):
 
 
 class Deposer(NamedTuple):
-    """A message that tells a leader of a newer term."""
+    """A message that tells a leader of a newer term. One of ``rules`` may have rewritten or forged it (``how``)."""
 
     kind: str
     term: int
     source: str
+    how: str = ""
+    rules: tuple[str, ...] = ()
+
+    @property
+    def alteration(self) -> str:
+        """Such as ``rewritten by rule r1``. Empty for a message that arrived as it was sent."""
+        return f"{self.how} by rule {' or '.join(self.rules)}" if self.rules else self.how
 
 
 @dataclass(kw_only=True, slots=True)

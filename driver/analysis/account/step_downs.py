@@ -6,7 +6,9 @@ import itertools
 import statistics
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
+from raftmon.driver.analysis.account.altered import AlteredMessage
 from raftmon.driver.analysis.account.bursts import RESPONSES, Burst, GroupTraffic, walk_back, walk_forward
 from raftmon.driver.analysis.account.record import MOMENT_NS, Deposer, Reason, Role, RoleChange
 from raftmon.driver.histories.operation import NEVER
@@ -15,6 +17,14 @@ from raftmon.setup.util.events import RunStarted, Status
 
 _PUNCTUAL_BEATS = 2.5  # a leader that was silent for no longer still led
 _UNANSWERED_BEATS = 1.5
+
+
+class _News(NamedTuple):
+    """A message of a newer term, and when a leader received it."""
+
+    received_ns: int
+    deposer: Deposer
+    packet: int
 
 
 def add_step_downs(
@@ -59,7 +69,7 @@ def _find_step_down(
     if following is None and status is None and not news:
         return None
 
-    informed_ns = news[0][0] if news else over_ns
+    informed_ns = news[0].received_ns if news else over_ns
     paused_ns = _measure_pauses_ns(traffic, leader.node, leader.last_sign_ns, informed_ns)
     # A process that resumes may give up its connections unread.
     latest_ns = over_ns if paused_ns and over_ns < end_ns else min(informed_ns, over_ns)
@@ -81,10 +91,10 @@ def _find_step_down(
     # A leader without a majority may give up instead of its next heartbeat.
     punctual_ns = beat_ns * (_PUNCTUAL_BEATS if change.unheard_since_ns is None else 1)
     if news and not kept_term and informed_ns - paused_ns - leader.last_sign_ns <= punctual_ns:
-        together = [burst for time_ns, burst in news if time_ns <= change.latest_ns + MOMENT_NS // 2]
-        change.deposers = tuple(dict.fromkeys(Deposer(each.kind, each.term, each.source) for each in together))
+        together = [each for each in news if each.received_ns <= change.latest_ns + MOMENT_NS // 2]
+        change.deposers = tuple(dict.fromkeys(each.deposer for each in together))
         change.reason = Reason.NEWER_TERM
-        change.term = min(each.term for each in together)
+        change.term = min(each.term for each in change.deposers)
         change.packet = together[0].packet
         change.earliest_ns = change.last_sign_ns = min(max(informed_ns, leader.last_sign_ns), change.latest_ns)
     return change
@@ -96,21 +106,20 @@ def _widen_for_late_requests(traffic: GroupTraffic, leader: RoleChange, ending: 
     Its later requests may have waited inside the process, such as behind a sync of its log.
     """
     news = _list_newer_terms(traffic, leader, leader.latest_ns, leader.last_sign_ns - MOMENT_NS)
-    if not news or news[0][0] >= leader.last_sign_ns - MOMENT_NS:
+    if not news or news[0].received_ns >= leader.last_sign_ns - MOMENT_NS:
         return ending
-    informed_ns, first = news[0]
+    informed_ns, deposer, packet = news[0]
     times_ns = [each.seen_ns for each in _select_requests(traffic, leader) if not each.has_waited]
     silent_ns = _PUNCTUAL_BEATS * _measure_heartbeat_ns(traffic, leader)
     for before_ns, after_ns in itertools.pairwise(times_ns):
         if before_ns <= informed_ns < after_ns and after_ns - before_ns > silent_ns:
-            deposers = (Deposer(first.kind, first.term, first.source),)
             return replace(
                 ending,
                 earliest_ns=before_ns,
                 last_sign_ns=before_ns,
                 reason=Reason.NEWER_TERM,
-                deposers=deposers,
-                packet=first.packet,
+                deposers=(deposer,),
+                packet=packet,
             )
     return ending
 
@@ -140,30 +149,42 @@ def _find_status(traffic: GroupTraffic, leader: RoleChange, until_ns: int) -> St
     return None
 
 
-def _list_newer_terms(
-    traffic: GroupTraffic, leader: RoleChange, since_ns: int, until_ns: int
-) -> list[tuple[int, Burst]]:
-    """Return the first message of each connection that would depose a leader, with the time when it was received."""
-    news: dict[int, tuple[int, Burst]] = {}
+def _list_newer_terms(traffic: GroupTraffic, leader: RoleChange, since_ns: int, until_ns: int) -> list[_News]:
+    """Return the first message of each connection that would depose a leader, as the leader received it."""
+
+    def is_in_time(received_ns: int) -> bool:
+        # An acknowledgement dates a late message, and may follow the reaction to it.
+        return since_ns <= received_ns <= until_ns + MOMENT_NS // 2
+
+    altered = traffic.list_altered(leader.node, leader.earliest_ns, until_ns)
+    of_rules: dict[str, _News] = {}
+    for message in altered:
+        if message.term > leader.term and is_in_time(message.received_ns) and _deposes(traffic, message):
+            deposer = Deposer(message.kind, message.term, message.source, message.how, message.rules)
+            of_rules.setdefault(message.source, _News(message.received_ns, deposer, message.packet))
+
+    rewritten_ids = {message.sent_id for message in altered}
+    news: dict[int, _News] = {}
     for burst in walk_forward(traffic.addressed[leader.node], leader.earliest_ns):
         if burst.seen_ns > until_ns:
             break
-        if burst.term <= leader.term or burst.channel in news or not _deposes(traffic, burst):
+        is_unchanged = not rewritten_ids.issuperset((burst.first_id, burst.last_id))
+        if burst.term <= leader.term or burst.channel in news or not is_unchanged or not _deposes(traffic, burst):
             continue
         received_ns = traffic.find_received_ns(burst.first_id)
-        # An acknowledgement dates a late message, and may follow the reaction to it.
-        if received_ns is not None and since_ns <= received_ns <= until_ns + MOMENT_NS // 2:
-            news[burst.channel] = (received_ns, burst)
-    return sorted(news.values())
+        if received_ns is not None and is_in_time(received_ns):
+            news[burst.channel] = _News(received_ns, Deposer(burst.kind, burst.term, burst.source), burst.packet)
+    return sorted([*news.values(), *of_rules.values()], key=lambda each: (each.received_ns, each.packet))
 
 
-def _deposes(traffic: GroupTraffic, burst: Burst) -> bool:
+def _deposes(traffic: GroupTraffic, message: Burst | AlteredMessage) -> bool:
     """Whether a leader heeds a message's term. It may ignore a request for votes (Ongaro 2014, section 4.2.3)."""
-    if burst.kind != "MsgVote":
-        return burst.kind in LEADER_KINDS or burst.kind in RESPONSES or (burst.kind == "MsgVoteResp" and burst.reject)
-    response = ("MsgVoteResp", burst.target, burst.source)
-    is_answered = any((each.kind, each.source, each.target) == response for each in traffic.by_term[burst.term])
-    return burst.is_transfer or is_answered
+    kind = message.kind
+    if kind != "MsgVote":
+        return kind in LEADER_KINDS or kind in RESPONSES or (kind == "MsgVoteResp" and message.reject)
+    response = ("MsgVoteResp", message.target, message.source)
+    is_answered = any((each.kind, each.source, each.target) == response for each in traffic.by_term[message.term])
+    return is_answered or (isinstance(message, Burst) and message.is_transfer)
 
 
 def _measure_pauses_ns(traffic: GroupTraffic, node: str, since_ns: int, until_ns: int) -> int:

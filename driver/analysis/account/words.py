@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from raftmon.driver.analysis.account.record import (
     MOMENT_NS,
     DatedElection,
+    Deposer,
     Reason,
     Replacement,
     Role,
@@ -64,18 +65,21 @@ def _describe_last_heartbeat(leader: RoleChange, zero_ns: int) -> str:
 
 
 def _explain_step_down(change: RoleChange, leader: RoleChange, zero_ns: int) -> str:
-    if len(change.deposers) > 2:
+    if len(change.deposers) > 2 and not any(each.how for each in change.deposers):
         senders = enumerate_nodes({each.source for each in change.deposers})
         return f"it received messages of a newer term from {senders}"
     if change.reason is Reason.NEWER_TERM:
-        return "it received " + ", or ".join(
-            f"{each.kind} of term {each.term} from {each.source}" for each in change.deposers
-        )
+        return "it received " + ", or ".join(map(_describe_deposer, change.deposers))
 
     why = _describe_last_heartbeat(leader, zero_ns) if change.reason is Reason.UNKNOWN else "it gave up by itself"
     if change.unheard_since_ns is None:
         return why
     return f"{why}, and had heard no majority since {_at(change.unheard_since_ns, zero_ns)}"
+
+
+def _describe_deposer(deposer: Deposer) -> str:
+    message = f"{deposer.kind} of term {deposer.term} from {deposer.source}"
+    return f"{message} ({deposer.alteration})" if deposer.how else message
 
 
 def describe_candidacy(election: DatedElection, zero_ns: int) -> str:

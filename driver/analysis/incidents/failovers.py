@@ -223,6 +223,13 @@ class _Failover:
             return "", culprits
 
         deposer = old.end.deposers[0]
+        if deposer.how:
+            text = f"a {deposer.kind} that was {deposer.alteration} deposed {old.node}"
+            received = TimedFact(old.end.latest_ns, text, old.end.packet or 0)
+            rules = tuple(f"rule {rule}" for rule in deposer.rules)
+            return f", after {text}", [
+                Obstacle(PhaseKind.FAULT, received, received, text, rules, frozenset([old.node]))
+            ]
         campaigns = (each for each in walk_forward(self._raft.bursts, old.stop_ns, until_ns) if each.kind in _CAMPAIGNS)
         of_rivals = []
         for rival in sorted({deposer.source, *(each.source for each in campaigns)}):

@@ -17,8 +17,8 @@ from typing import Any, Literal, NamedTuple, Protocol, cast
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Downgrade, Leader, Learners, Members, WriteAheadLog, capability
 from raftmon.adapters.hooks import hooks
+from raftmon.driver.run.cluster.acts import collect_acts, note_act
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.first_act import collect_acts, note_act
 from raftmon.driver.run.cluster.group_choice import GROUP_CHOICE, GroupChoice, choose_group
 from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.raft.codecs.base import Codec
@@ -44,10 +44,6 @@ class Receipt(NamedTuple):
     def met_nothing(self) -> bool:
         """Whether the fault was in force and nothing shows that it affected anything, so that it was not tested."""
         return self.verdict == "inconclusive"
-
-    def to_json(self) -> dict[str, str]:
-        """Return the receipt for results.json."""
-        return self._asdict()
 
 
 class ActedReceipt(Receipt):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from random import Random
 
 from raftmon.driver.run.applications.instance import Application
-from raftmon.driver.run.cluster.first_act import note_act
+from raftmon.driver.run.cluster.acts import note_act
 from raftmon.driver.run.faults import grudges
 from raftmon.driver.run.faults.base import ActedReceipt, Effect, Receipt, Target, Unavailable
 from raftmon.driver.run.faults.links import Partition

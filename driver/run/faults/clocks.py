@@ -19,7 +19,7 @@ from functools import partial
 from random import Random
 
 from raftmon.adapters.capabilities import NodeClock
-from raftmon.driver.run.cluster.first_act import note_act
+from raftmon.driver.run.cluster.acts import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable
 from raftmon.setup.process.clocks import ClockError, ShiftedClocks, why_not_clocks
 from raftmon.setup.util.events import ClockShifted

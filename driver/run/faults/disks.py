@@ -19,8 +19,9 @@ from random import Random
 from typing import Any, NamedTuple
 
 from raftmon.adapters.capabilities import WriteAheadLog
+from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted
-from raftmon.driver.run.cluster.first_act import note_act
+from raftmon.driver.run.cluster.acts import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, select
 from raftmon.driver.run.faults.nodes import KillFault, NodeFault, Restart
 from raftmon.setup.binaries.libfuse import provide_libfuse
@@ -419,6 +420,12 @@ class DiskFault(_OnDisks):
         self._description = words
         self._room_bytes = room_bytes
         self._key = f"{name} {next(_NUMBERS)}"  # several faults of one kind may act on a disk
+
+    @property
+    def disk_wait_ns(self) -> int:
+        """How long each affected call waits. It is NEVER if calls stall until the heal."""
+        behaviour = self._behaviour
+        return NEVER if behaviour.stall else round(max(behaviour.read_ms, behaviour.write_ms, behaviour.fsync_ms) * 1e6)
 
     def start(self, target: Target, random: Random) -> Effect:
         """Change the behaviour of the selected nodes' disks."""

@@ -64,8 +64,8 @@ class HoldingTarget:
             self.start(node)
 
     def _restore_pause(self, node: str) -> None:
-        if self._holds.paused[node] - {self}:
-            self._target.pause(node)
+        if pausers := self._holds.paused[node] - {self}:
+            pausers.pop()._target.pause(node)  # the signal belongs to the fault that wants the pause
 
     def pause(self, node: str) -> None:
         """Pause a node, and keep it paused until this fault resumes it. That includes a new process of the node."""

@@ -13,7 +13,7 @@ from functools import partial
 from random import Random
 
 from raftmon.driver.quantities import counted
-from raftmon.driver.run.cluster.first_act import collect_acts, note_act
+from raftmon.driver.run.cluster.acts import collect_acts, note_act
 from raftmon.driver.run.faults import grudges
 from raftmon.driver.run.faults.base import (
     ROLES,
@@ -28,7 +28,7 @@ from raftmon.driver.run.faults.base import (
     of_rules,
     select,
 )
-from raftmon.driver.storage.stored_results import CutRow
+from raftmon.driver.storage.fault_record import InForce
 from raftmon.monitor.message_rules.reach import Reach, describe_unread_packets
 from raftmon.monitor.raft.message import KINDS, PAPER_NAMES, kinds_named
 from raftmon.monitor.rules.actions.kinds import Loss
@@ -234,7 +234,7 @@ class Intermittent(Partition):
         if not mtbf_s > 0:
             raise InputError(f"--fault {name}: mtbf is {mtbf_s:g} s: give more than 0")
         super().__init__(name, how)
-        self.periods: list[CutRow] = []
+        self.periods: list[InForce] = []
         self._name_of_cuts = ""
         self._mtbf_s = mtbf_s
         self._background = Background(name)
@@ -258,13 +258,13 @@ class Intermittent(Partition):
     def _recording_cut(self) -> Iterator[None]:
         with collect_acts() as acts_ns:
             yield
-        self.periods.append(CutRow(start_ns=note_act(min(acts_ns, default=None)), stop_ns=None))
+        self.periods.append(InForce(note_act(min(acts_ns, default=None)), None))
 
     def _join(self, target: Target) -> None:
         is_cut = self._rules_name is not None and bool(self.periods)
         super().stop(target)
         if is_cut:
-            self.periods[-1]["stop_ns"] = time.monotonic_ns()
+            self.periods[-1] = InForce(self.periods[-1].start_ns, time.monotonic_ns())
 
     def _toggle(self, target: Target, name: str, links: frozenset[Link]) -> None:
         """Restore the links if they are cut, and cut them otherwise. ``name`` is the name of the rules."""

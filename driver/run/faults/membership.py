@@ -18,7 +18,7 @@ from typing import Any
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members
 from raftmon.adapters.hooks import hooks
-from raftmon.driver.run.cluster.first_act import note_act
+from raftmon.driver.run.cluster.acts import note_act
 from raftmon.driver.run.cluster.members import ASK_S, VOTER, node_of_member, read_roles
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
 from raftmon.setup.errors import RaftmonError

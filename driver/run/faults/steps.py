@@ -7,6 +7,7 @@ again. Its receipt does not wait until a node serves, because the next step may 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from random import Random
 
 from raftmon.driver.run.faults.base import ActedReceipt, Effect, Receipt, Target
@@ -69,9 +70,22 @@ class PauseStep(PauseFault):
 
 
 class CutStep(Partition):
-    """Cuts links by a rule with the name ``rule`` and the action ``how``, or in the ``router``, without a monitor."""
+    """Cuts links by a rule with the name ``rule`` and the action ``how``, or in the ``router``, without a monitor.
 
-    def __init__(self, name: str, rule: str, *, links: Iterable[Link], how: str = "drop", router: bool = False) -> None:
+    Its effect names the ``hosts``, or else the ends of all links.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        rule: str,
+        *,
+        links: Iterable[Link],
+        how: str = "drop",
+        router: bool = False,
+        hosts: Iterable[str] = (),
+    ) -> None:
+        self._hosts = tuple(dict.fromkeys(hosts))
         self._links = frozenset(links)
         super().__init__(name, grudge=lambda _target, _random: self._links)
         self.mechanisms = CUT_MECHANISMS.get(how, ())
@@ -89,7 +103,8 @@ class CutStep(Partition):
             target.network.cut(self._links)
         else:
             self._add_rules(target, random, self._links, self._how)
-        return self._describe_cut(self._links)
+        effect = self._describe_cut(self._links)
+        return replace(effect, nodes=self._hosts or effect.nodes)
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of stopped packets, which only the monitor counts."""

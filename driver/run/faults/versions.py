@@ -20,7 +20,7 @@ from typing import Any
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Authentication, Compact, Defragment, Downgrade, MoveLeader, Snapshot
-from raftmon.driver.run.cluster.first_act import note_act
+from raftmon.driver.run.cluster.acts import note_act
 from raftmon.driver.run.faults.base import (
     ActedReceipt,
     Effect,

@@ -11,7 +11,7 @@ from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.cluster.health import note_processes
-from raftmon.driver.run.faults.worker import FaultRecord, FaultWorkers
+from raftmon.driver.run.faults.worker import FaultWorkers
 from raftmon.driver.run.finish import conclude
 from raftmon.driver.run.runner import LEADER_S, await_leader
 from raftmon.driver.scenarios.execution import ScenarioExecution
@@ -27,6 +27,7 @@ from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentFindings, ExperimentSettings
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.single_run import row_of
@@ -153,7 +154,7 @@ def _find_cut_window(records: list[FaultRecord], end_ns: int) -> CutWindow:
     for record in records:
         if record.in_force_ns is None or record.stop_ns is None:
             reason = record.unavailable or record.error or "it was not healed"
-            raise CouldNotSetUp(f"the fault {record.planned.name} was not done: {reason}")
+            raise CouldNotSetUp(f"the fault {record.name} was not done: {reason}")
         starts_ns.append(record.in_force_ns)
         heals_ns.append(record.stop_ns)
     return CutWindow(min(starts_ns), max(heals_ns), end_ns)

@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import numpy as np
 
@@ -146,6 +146,8 @@ def _read_course(folder: RunFolder) -> Course:
     for fault in folder.results().get("faults", ()):
         if cuts := fault.get("cuts"):
             faults_s += [(to_seconds(cut["start_ns"]), to_seconds(cut["stop_ns"])) for cut in cuts]
+        elif periods := dict(fault).get("in_force"):
+            faults_s += [(to_seconds(start_ns), to_seconds(stop_ns)) for start_ns, stop_ns in cast(Any, periods)]
         elif fault["did"]:
             faults_s.append((to_seconds(fault["in_force_ns"]), to_seconds(fault["stop_ns"])))
 

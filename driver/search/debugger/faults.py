@@ -25,12 +25,13 @@ import msgspec
 import orjson
 
 from raftmon.driver.run.cluster.leadership import WIRE, LeaderSeen
-from raftmon.driver.run.faults.base import Fault, Target
+from raftmon.driver.run.faults.base import Target
+from raftmon.driver.run.faults.injector import Injection
 from raftmon.driver.run.faults.links import Cut, MessageFault, Partition
 from raftmon.driver.run.faults.nodes import KillFault, KillN, PauseFault, Restart
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
 from raftmon.driver.run.faults.schedule import PlannedFault
-from raftmon.driver.run.faults.worker import FaultRecord, FaultWorkers
+from raftmon.driver.run.faults.worker import FaultWorkers
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import read_wall_offset_ns
 from raftmon.monitor.raft.database.location import locate_messages
@@ -56,8 +57,7 @@ def check_faults(planned: Sequence[PlannedFault], nodes: tuple[str, ...]) -> Non
 class _RunningFault(NamedTuple):
     """An active fault, and the cluster's time at which it ends."""
 
-    fault: Fault
-    record: FaultRecord
+    injection: Injection
     until_ns: int
 
 
@@ -71,7 +71,7 @@ class SessionFaults(FaultWorkers):
         self, target: Target, planned: Sequence[PlannedFault], seed: str, leader: Callable[[], str | None]
     ) -> None:
         self._announcements: list[str] = []
-        super().__init__(target, planned, seed, self._announcements.append)
+        super().__init__(target, planned, seed, self._announcements.append, are_nested=True)
         self._get_leader = leader
         self._waiting: list[PlannedFault] = []  # not begun yet
         self._running: list[_RunningFault] = []
@@ -95,8 +95,8 @@ class SessionFaults(FaultWorkers):
     @property
     def paused(self) -> Collection[str]:
         """Return the nodes that a fault pauses. They stay stopped when the cluster continues."""
-        effects = (running.record.effect for running in self._running if isinstance(running.fault, PauseFault))
-        return {node for effect in effects if effect is not None for node in effect.nodes}
+        pauses = (injection for injection, _ in self._running if isinstance(injection.fault, PauseFault))
+        return {node for pause in pauses for node in pause.record.nodes}
 
     def act(self, now_ns: int, fired: str | None = None) -> list[str]:
         """End and begin the faults that are due, or that waited for trigger ``fired``. Describe each new one."""
@@ -121,14 +121,14 @@ class SessionFaults(FaultWorkers):
 
     def _begin_fault(self, planned: PlannedFault, now_ns: int) -> None:
         """Inject a fault, record it, and note when it has to be healed."""
-        fault = self.make(planned)
-        record = FaultRecord(planned, hard=fault_kind(planned.name, self._names).hard)
+        record = self._make_record(planned)
+        injection = self._injector.prepare(self.make(planned), record)
         self.records.append(record)
 
         duration_ns = round((planned.stop_s - planned.start_s) * 1e9)
-        self._running.append(_RunningFault(fault, record, until_ns=now_ns + duration_ns))
+        self._running.append(_RunningFault(injection, until_ns=now_ns + duration_ns))
         with self._recording_errors(record):
-            self._start(fault, self._planned.index(planned), record, self.target)
+            self._start(injection, self._planned.index(planned))
 
     def heal(self) -> None:
         """End all active faults, and cancel those that have not begun."""
@@ -138,7 +138,7 @@ class SessionFaults(FaultWorkers):
     def _heal_all(self, until_ns: float = math.inf) -> None:
         for running in [running for running in self._running if running.until_ns <= until_ns]:
             self._running.remove(running)
-            self._heal(running.fault, running.record, self.target)
+            self._heal(running.injection)
 
 
 _LINES = ("history.jsonl", "events.jsonl")

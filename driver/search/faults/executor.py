@@ -25,11 +25,12 @@ from raftmon.driver.run.cluster.plan import record_declarations
 from raftmon.driver.run.cluster.restored_keys import clear_workload_keys
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
-from raftmon.driver.run.faults.worker import FaultRecord, FaultRow, FaultWorkers
+from raftmon.driver.run.faults.worker import FaultWorkers
 from raftmon.driver.run.final_reads import ask_stores, read_back
 from raftmon.driver.run.plan import RunPlan, make_plan
 from raftmon.driver.search.faults.generator import Schedule, keeps_warm
 from raftmon.driver.search.messages.in_flight import FaultInterval, mark, states_since
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.workloads.registry import workload
 from raftmon.monitor.raft.database.reading import open_messages
@@ -66,7 +67,7 @@ class FaultTrialResult:
     """Why the cluster cannot be used any more, for example because a node died."""
     unrecovered: bool = False
     """Whether there is trouble although the system promises to survive the faults."""
-    faults: list[FaultRow] = field(default_factory=list)
+    faults: list[dict[str, Any]] = field(default_factory=list)
     """The rows of the faults for results.json."""
     began_ns: int | None = None
     history: bytes = b""
@@ -97,7 +98,7 @@ class FaultExecutor:
         self._folder = folder
         self._new_violations = new_violations(cluster.folder.path)
         self._declarations = record_declarations(cluster.adapter)
-        self._faults: list[FaultRow] = []  # of all trials, because damage may show in a later one
+        self._faults: list[dict[str, Any]] = []  # of all trials, because damage may show in a later one
 
     def execute(self, case: FaultCase) -> FaultTrialResult:
         """Run clients under faults, heal the cluster, and check the history."""
@@ -130,7 +131,7 @@ class FaultExecutor:
         with open_messages(cluster.folder.path) as database:
             start_mark = mark(database)
             began_ns, records = self._run_clients(folder, config, list(case.schedule.faults), case.number)
-            fault_rows = [record.to_row() for record in records]
+            fault_rows = [record.to_json() for record in records]
             self._faults += map(_without_heal_timeout, records)
 
             must_recover = self._must_recover()
@@ -234,9 +235,9 @@ class FaultExecutor:
         return len(nodes_answering(self._cluster, 0.5)) == len(topology.nodes)
 
 
-def _without_heal_timeout(record: FaultRecord) -> FaultRow:
+def _without_heal_timeout(record: FaultRecord) -> dict[str, Any]:
     """Return a fault's row without the error that its restarted nodes were late. That is the system's failure."""
-    row = record.to_row()
+    row = record.to_json()
     if record.hard and record.heal_timed_out:
         row["error"] = None
     return row
@@ -247,7 +248,7 @@ def _config_of_trial(config: RunConfig, number: int) -> RunConfig:
     return replace(config, seed=f"{config.seed}/{number}", workload_options=(*config.workload_options, *options))
 
 
-def _list_active_faults(rows: list[FaultRow]) -> list[FaultInterval]:
+def _list_active_faults(rows: list[dict[str, Any]]) -> list[FaultInterval]:
     """Return the period of each fault that took place. One that was not healed lasts until now."""
     return [
         FaultInterval(row["name"], row["start_ns"], row["stop_ns"] or time.monotonic_ns())

@@ -6,8 +6,11 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from raftmon.driver.storage.older_runs.faults import UNKNOWN_ID
 from raftmon.monitor.stored_counters import RuleOwner
+from raftmon.setup.errors import InputError
 
+_LINK_MECHANISMS = {"latency": "delay", "loss": "loss", "rate": "rate"}
 _SETUP_RULE = re.compile(r"first-leader(-refused)?|(latency|loss|rate)-\d+")
 
 
@@ -26,7 +29,9 @@ def upgrade_counters(content: Mapping[str, Any]) -> dict[str, Any]:
         counters["rules_overtaken"] = counters["rules_hung"]
 
     if isinstance(spans := counters.get("rule_hits"), list):
-        counters["rule_hits"] = [_date_by_hits(span) for span in spans]
+        counters["rule_hits"] = [_add_delay(_date_by_hits(span)) for span in spans]
+    if isinstance(windows := counters.get("rule_windows"), list):
+        counters["rule_windows"] = [_add_delay(_add_purpose(window, counters["rule_owners"])) for window in windows]
     return counters
 
 
@@ -42,6 +47,32 @@ def _guess_rule_owner(name: str) -> RuleOwner:
     if name.startswith(("fault-", "dead-")):
         return RuleOwner.FAULT
     return RuleOwner.SETUP if _SETUP_RULE.fullmatch(name) else RuleOwner.USER
+
+
+def _add_purpose(window: Any, owners: Any) -> Any:
+    """A window did not name its fault, and the first ones not even their mechanism. Only the rule's name tells."""
+    if not isinstance(window, dict) or not isinstance(owners, dict) or "fault_id" in window:
+        return window
+    name = str(window.get("name"))
+    if owners.get(name) == RuleOwner.FAULT and not name.startswith("dead-"):
+        return {**window, "fault_id": UNKNOWN_ID}
+    if owners.get(name) == RuleOwner.SETUP and (mechanism := _LINK_MECHANISMS.get(name.partition("-")[0])):
+        return {"mechanisms": [mechanism], **window}
+    return window
+
+
+def _add_delay(row: Any) -> Any:
+    """A rule's delay was only in its text."""
+    if not isinstance(row, dict) or "delay_s" in row or "delay" not in str(row.get("rule")):
+        return row
+    from raftmon.monitor.rules.actions.kinds import Delay  # slow to import
+    from raftmon.monitor.rules.language import parse_rule
+
+    try:
+        action = parse_rule(str(row["rule"])).action
+    except InputError:
+        return row
+    return {**row, "delay_s": (action.ms + action.jitter_ms) / 1000} if isinstance(action, Delay) else row
 
 
 def _date_by_hits(span: Any) -> Any:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from itertools import cycle
 from typing import Any
 
+from raftmon.driver.storage.older_runs.faults import UNKNOWN_ID
 from raftmon.setup.util.events import ClockShifted, FaultStarted
 from raftmon.setup.util.run_log import RunLog
 
@@ -28,11 +29,17 @@ def read_lost_data(event: Mapping[str, Any]) -> dict[str, str]:
 
 
 def upgrade_event(line: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a line of events.jsonl with the fields that a fault's start has only in its sentence or its name."""
+    """Return a line of events.jsonl with the fields that a fault's start lacked, or had only in its sentence."""
     if line.get("event") != FaultStarted.NAME:
         return line
     lost_data = {} if "lost_data" in line else read_lost_data(line)
-    return {"lost_data": lost_data, "changes_members": "member-" in str(line.get("fault")), **line}
+    fault_id = f"{UNKNOWN_ID}{line.get('time_ns')}"
+    return {
+        "lost_data": lost_data,
+        "changes_members": "member-" in str(line.get("fault")),
+        "fault_id": fault_id,
+        **line,
+    }
 
 
 def infer_clock_shifts(log: RunLog) -> list[ClockShifted]:

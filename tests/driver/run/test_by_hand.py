@@ -9,6 +9,7 @@ from raftmon.driver.analysis.results.shown_faults import list_shown_faults
 from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.finish import note_session
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.run_folder import RunFolder
 
 S = 1_000_000_000
@@ -18,6 +19,7 @@ def session(
     folder: Path, events: list[dict[str, object]], operations: int = 4, facts: RunFacts | None = None
 ) -> tuple[RunFolder, RunFacts]:
     run = RunFolder(folder)
+    events = [{"fault_id": f"step {number}", **event} for number, event in enumerate(events)]
     run.events.write_bytes(b"".join(orjson.dumps(event) + b"\n" for event in events))
     rows = []
     for number in range(operations):
@@ -58,22 +60,13 @@ def test_each_kill_says_what_the_peers_saw_if_the_run_has_recorded_it(tmp_path: 
     assert remarks == ["; peers saw silence", "; peers saw resets", ""]
 
 
-def test_what_a_fault_did_is_not_told_twice(tmp_path: Path) -> None:
-    fault = {"name": "kill-leader", "start_ns": 11 * S, "in_force_ns": 1, "completed_ns": 13 * S}
-    facts = RunFacts(began_ns=9 * S, faults=[fault])
-    killed = [{"event": "node killed", "node": node, "time_ns": at * S} for node, at in (("n1", 12), ("n2", 14))]
-    session(tmp_path, [*killed], facts=facts)
+def test_what_a_fault_did_is_not_told_twice_and_what_the_user_did_meanwhile_is_told(tmp_path: Path) -> None:
+    fault = FaultRecord("kill-leader", 11 * S, 15 * S, "killed n1", id="f1", nodes=("n1",))
+    facts = RunFacts(began_ns=9 * S, faults=[fault.to_json()])
+    killed = {"event": "node killed", "time_ns": 11 * S}
+    session(tmp_path, [{**killed, "node": "n1", "fault_id": "f1"}, {**killed, "node": "n2"}], facts=facts)
     assert [one["name"] for one in facts.faults] == ["kill-leader", "kill-n2"]
     assert facts.began_ns == 9 * S
-
-
-def test_the_kill_with_which_a_fault_heals_is_no_further_fault(tmp_path: Path) -> None:
-    fault = {"name": "member-add", "start_ns": 10 * S, "in_force_ns": 11 * S, "stop_ns": 14 * S}
-    facts = RunFacts(began_ns=9 * S, faults=[{**fault, "nodes": ["n4"], "mechanisms": ["members", "kill"]}])
-    halts = (("paused", "n4", 11.5), ("resumed", "n4", 12), ("killed", "n1", 12), ("killed", "n4", 13))
-    events = [{"event": f"node {what}", "node": node, "time_ns": int(at * S)} for what, node, at in halts]
-    session(tmp_path, [*events], facts=facts)
-    assert [one["name"] for one in facts.faults] == ["member-add", "pause-n4", "kill-n1"]
 
 
 def test_seconds_count_from_what_was_done_before_the_first_operation(tmp_path: Path) -> None:

@@ -39,7 +39,7 @@ class FakeMonitor:
         self.counts[name]["hits"] += name in self.lines
         return name in self.lines
 
-    def add_all(self, items, owner):
+    def add_all(self, items, owner, _fault_id=""):
         return [self.put(item["name"], item["rule"], owner) for item in items]
 
     def remove(self, name):

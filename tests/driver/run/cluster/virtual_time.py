@@ -3,7 +3,7 @@
 import time
 
 from raftmon.driver.run import final_reads, runner
-from raftmon.driver.run.cluster import disk_space, file_watch, first_act, health, joining, lifecycle
+from raftmon.driver.run.cluster import acts, disk_space, file_watch, health, joining, lifecycle
 from raftmon.setup.util import waiting
 
 KERNEL_POLL_S = 0.001  # a loop that polls this often waits for a real process
@@ -20,7 +20,7 @@ class VirtualTime:
     def __init__(self, monkeypatch):
         self.elapsed_s = 0.0
         self._start_s = int(time.monotonic())
-        for module in (disk_space, file_watch, first_act, final_reads, health, joining, lifecycle, runner, waiting):
+        for module in (disk_space, file_watch, acts, final_reads, health, joining, lifecycle, runner, waiting):
             monkeypatch.setattr(module, "time", self)
 
     def monotonic(self):

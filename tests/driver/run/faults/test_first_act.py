@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftmon.adapters.base import Definite
-from raftmon.driver.run.cluster import first_act
+from raftmon.driver.run.cluster import acts
 from raftmon.driver.run.faults.base import started
 from raftmon.driver.run.faults.registry import make_fault
 from raftmon.setup.util.waiting import until
@@ -28,7 +28,7 @@ SLOW_TO_END = ["sh", "-c", "trap 'sleep 0.05; exit' TERM; echo up; while :; do s
     ids=lambda fault: fault.name,
 )
 def test_a_graceful_stop_begins_at_its_signal_and_the_downtime_at_the_exit(simulation, monkeypatch, fault):
-    monkeypatch.setattr(first_act, "time", time)
+    monkeypatch.setattr(acts, "time", time)
     simulation.system.programs["n2"] = SLOW_TO_END
     cluster = simulation.start()
     assert until(cluster.node_processes["n2"].output, 30, KERNEL_POLL_S)

@@ -43,7 +43,7 @@ def test_links_are_cut_and_joined_again_and_again_and_joined_in_the_end():
     verbs = [line.split()[0] for line in target.log]
     assert verbs == ["add", "remove"] * (len(verbs) // 2)
     assert fault.cuts == len(verbs) // 2
-    times_ns = [time_ns for cut in fault.periods for time_ns in (cut["start_ns"], cut["stop_ns"])]
+    times_ns = [time_ns for cut in fault.periods for time_ns in cut]
     assert times_ns == sorted(times_ns)
     (follower,) = set(effect.nodes) - {"n1"}
     assert effect.links == {Link("n1", follower), Link(follower, "n1")}

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from raftmon.driver.run.cluster.first_act import note_act
+from raftmon.driver.run.cluster.acts import note_act
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultWorkers
 from raftmon.setup.util.eventlog import open_event_log
@@ -37,7 +37,7 @@ class RestartThenCut:
 
 def play(fault, target, folder):
     workers = FaultWorkers(target, [fault], "1")
-    workers.log = open_event_log(folder / "events.jsonl", "test")
+    workers._injector.log = open_event_log(folder / "events.jsonl", "test")
     workers.healthy = lambda: True
     workers.begin(time.monotonic_ns())
     try:

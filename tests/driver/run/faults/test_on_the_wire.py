@@ -69,12 +69,12 @@ def test_a_trigger_on_the_wire_starts_a_fault_and_nodes_words_are_events(cluster
         eventually(lambda: pause.health_after and late.unavailable, "a new leader and the second fault healed")
         eventually(lambda: _said(inner, "leader") >= 2, "two nodes saying that they lead")
         crew.end()
-    assert kill.effect.nodes == (old,)
+    assert kill.nodes == (old,)
     assert kill.trigger_message.startswith(f"MsgHeartbeat {old}->")
-    assert kill.triggered_ns < kill.start_ns
-    assert kill.reaction_ms > (kill.start_ns - kill.triggered_ns) / 1e6
+    assert kill.triggered_ns < kill.requested_ns
+    assert kill.reaction_ms > (kill.requested_ns - kill.triggered_ns) / 1e6
     assert kill.leader_witness in ("wire", "status")
-    assert pause.triggered_ns > kill.start_ns
+    assert pause.triggered_ns > kill.requested_ns
     assert never.unavailable.startswith("its trigger never fired before the run ended")
     assert late.unavailable.startswith("its trigger never fired within its time limit")
 
@@ -94,8 +94,9 @@ def test_a_fault_ends_when_the_user_heals_its_rules(cluster, monitor):
     before_ns = time.monotonic_ns()
     monitor.heal()
     after_ns = time.monotonic_ns()
+    eventually(lambda: record.health_after, "the heal, long before the fault's time is over")
     crew.end()
 
     assert before_ns < record.stop_ns < after_ns
-    assert record.to_heal_event(None).time_ns == record.stop_ns
+    assert cluster.inner.folder.read_log().faults[-1].stop_ns == record.stop_ns
     assert "partial-partition ended early" in collect_warnings([record.to_json()], make_counters())[0]

@@ -21,7 +21,7 @@ from tests.driver.run.faults.fake_target import FakeTarget
 
 def workers(tmp_path: Path, target: FakeTarget, planned: list[PlannedFault], **changes: Any) -> FaultWorkers:
     crew = FaultWorkers(target, planned, "7", changes.pop("on_change", str))
-    crew.log = open_event_log(tmp_path / "events.jsonl", "test")
+    crew._injector.log = open_event_log(tmp_path / "events.jsonl", "test")
     vars(crew).update({"healthy": lambda: True} | changes)
     return crew
 
@@ -40,7 +40,7 @@ def test_a_fault_is_started_and_healed_at_its_times(tmp_path: Path):
     join(crew)
     (record,) = crew.records
     assert target.log == ["kill n2", "start n2"]
-    assert begin <= record.start_ns <= record.stop_ns
+    assert begin <= record.requested_ns <= record.stop_ns
     assert record.stop_ns - begin >= 50_000_000
     assert record.health_before is record.health_after is True
     assert record.to_json()["did"] == "killed n2"
@@ -63,7 +63,7 @@ def test_a_fault_has_no_thread_long_before_its_time(tmp_path: Path):
     threads_before = threading.active_count()
 
     crew.begin(time.monotonic_ns())
-    eventually(lambda: crew.records[-1].effect, "the pause")
+    eventually(lambda: crew.records[-1].did, "the pause")
 
     assert threading.active_count() < threads_before + 10
     crew.end(30)
@@ -180,11 +180,11 @@ def test_a_triggered_fault_starts_when_its_trigger_fires_and_its_reaction_is_mea
     join(crew)
     (record,) = crew.records
     assert target.log == ["arm MsgSnap -> n3", "kill n1", "start n1"]
-    assert record.stop_ns - record.start_ns >= 50_000_000
+    assert record.stop_ns - record.requested_ns >= 50_000_000
     found = record.to_json()
     assert (found["when"], found["triggered_ns"]) == ("MsgSnap -> n3", packet_ns)
     assert found["trigger_message"] == "MsgSnap n1->n3 term 2 index 0"
-    assert found["reaction_ms"] >= (record.start_ns - packet_ns) / 1e6
+    assert found["reaction_ms"] >= (record.requested_ns - packet_ns) / 1e6
     assert found["leader_witness"] == "wire"
     events = [orjson.loads(line) for line in (tmp_path / "events.jsonl").read_bytes().splitlines()]
     (started,) = [event for event in events if event["event"] == "fault started"]
@@ -202,7 +202,7 @@ def test_a_trigger_that_never_fires_ends_with_the_run(tmp_path: Path):
     crew.end(30)
     assert target.log == ["arm term > 99"]
     assert crew.records[0].unavailable == "its trigger never fired before the run ended: when term > 99"
-    assert crew.records[0].start_ns is None
+    assert crew.records[0].requested_ns is None
 
 
 def test_a_trigger_whose_time_is_over_is_no_failure(tmp_path: Path):
@@ -265,7 +265,7 @@ def test_a_fault_that_has_acted_finishes_although_the_run_is_over(tmp_path: Path
     target.kill = lambda node: (kill(node), crew._over.set())
     crew.begin(time.monotonic_ns())
     join(crew)
-    assert (crew.records[0].unavailable, crew.records[0].to_row()["nodes"]) == (None, ["n2"])
+    assert (crew.records[0].unavailable, crew.records[0].to_json()["nodes"]) == (None, ["n2"])
     assert target.log == ["kill n2", "start n2 fresh among n1,n2,n3"]
 
 
@@ -286,7 +286,7 @@ def test_a_transfer_counts_from_its_request_and_not_from_the_response(tmp_path: 
     join(crew)
 
     (record,) = crew.records
-    assert record.start_ns <= record.in_force_ns <= target.adapter.called_ns
+    assert record.requested_ns <= record.in_force_ns <= target.adapter.called_ns
     events = map(orjson.loads, (tmp_path / "events.jsonl").read_bytes().splitlines())
     assert [event["time_ns"] for event in events if event["event"] == "fault started"] == [record.in_force_ns]
 
@@ -298,7 +298,7 @@ def test_the_row_of_an_intermittent_fault_has_each_cut(tmp_path: Path):
     eventually(lambda: len(target.log) >= 5, "three cuts")
     crew.end()
 
-    row = crew.records[0].to_row()
-    assert len(row["cuts"]) == len(target.log) / 2
-    assert row["cuts"][0]["start_ns"] == row["in_force_ns"]
-    assert row["cuts"][-1]["stop_ns"] <= row["stop_ns"]
+    row = crew.records[0].to_json()
+    assert len(row["in_force"]) == len(target.log) / 2
+    assert row["in_force"][0][0] == row["in_force_ns"]
+    assert row["in_force"][-1][1] <= row["stop_ns"]
