@@ -214,7 +214,12 @@ class Recording:
 
         if self.has_own_messages and not self.database.exists():
             return open_empty(self.wall_offset_ns)
-        return open_store(self.database, self.wall_offset_ns)
+        connection = open_store(self.database, self.wall_offset_ns)
+        if connection.is_older:
+            from raftmon.driver.storage.older_runs.messages import upgrade_messages  # slow to import
+
+            upgrade_messages(connection, self.capture)
+        return connection
 
     @cached_property
     def began_ns(self) -> int | None:

@@ -68,6 +68,13 @@ class Fate(StrEnum):
     UNKNOWN = "unknown"
 
 
+class Arrival(NamedTuple):
+    """The fate of a message. If it is LATE, ``late_ns`` is the time until it arrived."""
+
+    fate: Fate
+    late_ns: int = 0
+
+
 REMOVALS = frozenset({RuleEffect.DROP, RuleEffect.HOLD, RuleEffect.DELAY})
 """These take a message out of its stream. The monitor delivers a held or delayed one itself."""
 

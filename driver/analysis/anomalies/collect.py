@@ -41,7 +41,6 @@ from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import written_value
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation
-from raftmon.driver.storage.older_runs.messages import read_sender_and_term
 from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL
 from raftmon.monitor.raft.database.contents import count_messages, count_senders, list_leaders
 from raftmon.monitor.raft.database.query import list_busiest_groups, list_violations_by_time, read_meta
@@ -178,7 +177,7 @@ def _name_anomalies(result: Result) -> frozenset[str]:
 
 def _read_witnesses(rows: Iterable[Mapping[str, Any]]) -> tuple[ViolatingMessage, ...]:
     return tuple(
-        ViolatingMessage(row["time_ns"], row["first_packet"], row["sentence"], *read_sender_and_term(row))
+        ViolatingMessage(row["time_ns"], row["first_packet"], row["sentence"], row.get("source"), row.get("term", 0))
         for row in rows
     )
 
@@ -188,7 +187,7 @@ def _find_unsent(wire: sqlite3.Connection) -> dict[str, str]:
     unsent = {}
     query = "SELECT sentence, witnesses FROM violations WHERE invariant = ?"
     for sentence, witnesses in wire.execute(query, (SENT_ALL,)):
-        node = find_offender(_read_witnesses(orjson.loads(witnesses)), sentence)
+        node = find_offender(_read_witnesses(orjson.loads(witnesses)))
         unsent[node] = sentence
     return unsent
 

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from raftmon.driver.histories.operation import NEVER, Operation
-from raftmon.driver.storage.older_runs.messages import read_offender
 from raftmon.setup.util.events import FaultStarted, Status
 from raftmon.setup.util.run_log import RunLog
 
@@ -185,11 +184,9 @@ class ViolatingMessage(NamedTuple):
     term: int = 0
 
 
-def find_offender(messages: Sequence[ViolatingMessage], sentence: str) -> str:
-    """Return the node that a violation is about. It sent the last of the violation's messages."""
-    if messages and messages[-1].source is not None:
-        return messages[-1].source
-    return read_offender(sentence)
+def find_offender(messages: Sequence[ViolatingMessage]) -> str:
+    """Return the node that a violation is about, which sent the last of its messages. Empty if it has no name."""
+    return (messages[-1].source or "") if messages else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,7 +245,7 @@ class AnomalyEvidence:
     @property
     def offender(self) -> str:
         """The node that broke ``rule``, if that is a rule about a single node."""
-        return find_offender(self.messages, self.broken)
+        return find_offender(self.messages)
 
     @property
     def complete_ns(self) -> int:

@@ -10,7 +10,6 @@ from operator import itemgetter
 
 import pandas
 
-from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS, format_row
 from raftmon.driver.analysis.messages.reader import MessageReader
 from raftmon.driver.storage.recording import Recording
@@ -24,7 +23,7 @@ _WITH_CONTENT = f"""
     SELECT (time_ns - :zero_ns) / 1e9 AS at_s, kind, m.source, m.target, term, log_term, log_index, commit_index,
         entries, first_index, last_index, reject, delivered, last_packet, size, m.id, first_packet, c.name AS channel,
         CASE
-            WHEN :may_be_stopped OR arrival NOTNULL OR NOT delivered OR copies_ns NOTNULL OR reject OR snapshot_index
+            WHEN arrival NOTNULL OR NOT delivered OR copies_ns NOTNULL OR reject OR snapshot_index
                 OR instr(kind, 'Vote') THEN m.id
             ELSE json_array(reject_hint, hex(context), grp, verdict, action) || CASE WHEN entries THEN (
                 SELECT json_group_array(json_array(operation, key, hex(value), detail, request_id))
@@ -40,14 +39,12 @@ _BY_IDS = f"SELECT {MESSAGE_COLUMNS} FROM {_JOINED} WHERE m.id IN (SELECT value 
 def read_frame(recording: Recording) -> pandas.DataFrame:
     """Return the messages in recorded order. The columns are in no particular order."""
     record, zero_ns = recording.messages, recording.zero_ns
-    arrivals = Arrivals(record, recording.capture)
-    may_be_stopped = arrivals.may_be_stopped(None, None, None)  # in an older run, only the capture shows which were
-    cursor = record.execute(_WITH_CONTENT, {"zero_ns": zero_ns, "may_be_stopped": may_be_stopped})
+    cursor = record.execute(_WITH_CONTENT, {"zero_ns": zero_ns})
     cursor.row_factory = None
     frame = pandas.DataFrame(cursor.fetchall(), columns=[column for column, *_ in cursor.description])
 
     first_ids = frame["id"][~frame["content"].duplicated()].tolist()
-    messages = map(MessageReader(record, zero_ns, arrivals).read, record.execute(_BY_IDS, (str(first_ids),)))
+    messages = map(MessageReader(recording).read, record.execute(_BY_IDS, (str(first_ids),)))
     select_worded = itemgetter(*map(CSV_COLUMNS.index, _WORDED))
     worded = pandas.DataFrame([select_worded(format_row(message)) for message in messages], columns=_WORDED)
 

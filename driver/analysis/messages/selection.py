@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from raftmon.driver.analysis.messages.arrivals import Arrivals
+from raftmon.driver.analysis.messages.arrivals import find_arrival
 from raftmon.driver.analysis.messages.lag import measure_lag
 from raftmon.driver.analysis.messages.query import MessageQuery
 from raftmon.driver.analysis.messages.reader import MessageReader, read_member_ids
@@ -69,7 +69,7 @@ def list_messages(
     ``note`` receives remarks for the user. ``before_wait`` is called whenever ``follow`` has to wait for messages.
     """
     wanted = _validate_query(query, recording, note)
-    reader = _make_reader(query, recording)
+    reader = MessageReader(recording)
     preview = None
     if query.preview is not None:
         from raftmon.driver.analysis.messages.rule_preview import RulePreview  # imports the rule engine
@@ -80,7 +80,7 @@ def list_messages(
     if preview is not None:
         rows = (row for row in rows if preview.get_actions(row["id"]))
     if query.lost:
-        rows = _keep_lost(rows, reader.arrivals, note)
+        rows = _keep_lost(rows, note)
     if query.limit is not None and query.limit >= 0:
         rows = islice(rows, query.limit)
 
@@ -96,7 +96,7 @@ def trace_write(recording: Recording, name: str, query: MessageQuery, note: Call
     from raftmon.driver.analysis.messages.writes import find_write  # imports numpy
 
     wanted = _validate_query(query, recording, note)
-    reader = _make_reader(query, recording)
+    reader = MessageReader(recording)
     write = find_write(recording, name, wanted, note)
 
     trace = WriteTrace(recording.messages, write, reader.arrivals)
@@ -117,8 +117,8 @@ def trace_operation(
     call = calls.find_call(recording, name, _validate_query(query, recording, note), note)
     if call is None:
         return None
-    reader = _make_reader(query, recording)
-    trace = tracer.OperationTracer(recording, reader.arrivals, to_all_nodes=True).trace(call)
+    reader = MessageReader(recording)
+    trace = tracer.OperationTracer(recording, to_all_nodes=True).trace(call)
     return trace, listing.list_steps(trace, reader)
 
 
@@ -141,7 +141,7 @@ def _count_losses(recording: Recording) -> dict[str, Any] | None:
     if is_from_capture(recording.messages):
         return None
     rows = select_messages(recording.messages, Filter())
-    stopped = list(filter(None, map(Arrivals(recording.messages, recording.capture).find, rows)))
+    stopped = list(filter(None, map(find_arrival, rows)))
     fates = Counter(arrival.fate for arrival in stopped)
     longest_ns = max((arrival.late_ns for arrival in stopped), default=0)
     copies, forged = recording.messages.execute(
@@ -183,11 +183,6 @@ def _make_filter(query: MessageQuery, recording: Recording) -> Filter:
     return Filter(query.where, kinds, sender, receiver, query.term, since_ns, until_ns)
 
 
-def _make_reader(query: MessageQuery, recording: Recording) -> MessageReader:
-    arrivals = Arrivals(recording.messages, None if query.follow else recording.capture)
-    return MessageReader(recording.messages, recording.zero_ns, arrivals)
-
-
 def _read_messages(
     rows: Iterable[sqlite3.Row], reader: MessageReader, preview: RulePreview | None, note: Callable[[str], None]
 ) -> Iterator[dict[str, Any]]:
@@ -227,11 +222,11 @@ def _select_rows(
         time.sleep(_POLL_S)
 
 
-def _keep_lost(rows: Iterable[sqlite3.Row], arrivals: Arrivals, note: Callable[[str], None]) -> Iterator[sqlite3.Row]:
+def _keep_lost(rows: Iterable[sqlite3.Row], note: Callable[[str], None]) -> Iterator[sqlite3.Row]:
     """Yield the rows of lost messages, then note how many others were held up."""
     fates: Counter[Fate] = Counter()
     for row in rows:
-        if arrival := arrivals.find(row):
+        if arrival := find_arrival(row):
             fates[arrival.fate] += 1
             if arrival.fate is Fate.LOST:
                 yield row

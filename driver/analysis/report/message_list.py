@@ -19,7 +19,7 @@ from typing import Any, TypedDict
 import numpy as np
 import orjson
 
-from raftmon.driver.analysis.messages.arrivals import Arrivals, list_copies_ms
+from raftmon.driver.analysis.messages.arrivals import find_arrival, list_copies_ms, may_be_stopped
 from raftmon.driver.analysis.messages.formatting import format_context, format_copies, format_operation
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
@@ -35,7 +35,6 @@ from raftmon.setup.process.limits import uncollected
 
 MAX_MESSAGES = 600_000  # browsers limit the height of a list
 MAX_LIVE_MESSAGES = 20_000
-_MAX_CAPTURE_BYTES = 256 << 20  # a larger capture is not searched for the retransmissions of dropped messages
 _BLOCK_ROWS = 10_000
 _MESSAGES = "messages m LEFT JOIN channels c ON c.id = m.channel"
 _RISING = frozenset({"id", "microseconds", "first_packet", "last_packet", "message"})
@@ -76,12 +75,10 @@ def pack_messages(
     If there are too many, the list has those around ``moments`` (in s). A ``live`` run has those around the first
     moment, or else the newest. Raises InputError for an invalid filter or an unreadable recording.
     """
-    path, capture = recording.database, recording.capture
+    path = recording.database
     if not path.is_file():
         return MessageList(count=0, listed=0, where=where, messages=[], entries=[], is_excerpt=False)
 
-    if live or not (capture and capture.stat().st_size <= _MAX_CAPTURE_BYTES):
-        capture = None
     try:
         with DamageGuard("the list of messages"), closing(recording.open_messages()) as record, uncollected():
             if where:
@@ -94,13 +91,12 @@ def pack_messages(
             if count > MAX_MESSAGES:
                 _keep_excerpts(record, moments_ns)
 
-            arrivals = Arrivals(record, capture)
             forged = select_forged(record, Filter(where or None), zero_ns)[-MAX_LIVE_MESSAGES:]
             return MessageList(
                 count=count + len(forged),
                 listed=record.execute("SELECT COUNT(*) FROM listed").fetchone()[0] + len(forged),
                 where=where,
-                messages=list(_pack_message_blocks(record, forged, zero_ns, arrivals)),
+                messages=list(_pack_message_blocks(record, forged, zero_ns)),
                 entries=list(_pack_entry_blocks(record)),
                 is_excerpt=live and count == MAX_LIVE_MESSAGES,
             )
@@ -159,9 +155,7 @@ def _keep_excerpts(record: sqlite3.Connection, moments_ns: Sequence[int]) -> Non
     record.executemany("INSERT INTO listed VALUES (?)", zip(kept))
 
 
-def _pack_message_blocks(
-    record: sqlite3.Connection, forged: Sequence[sqlite3.Row], zero_ns: int, arrivals: Arrivals
-) -> Iterator[str]:
+def _pack_message_blocks(record: sqlite3.Connection, forged: Sequence[sqlite3.Row], zero_ns: int) -> Iterator[str]:
     cursor = record.execute(
         f"SELECT {MESSAGE_COLUMNS} FROM {_MESSAGES} WHERE m.id IN (SELECT id FROM listed) ORDER BY m.id"
     )
@@ -179,8 +173,8 @@ def _pack_message_blocks(
             for index, row in zip(columns.pop("snapshot_index"), rows, strict=True)
         ]
 
-        candidates = map(arrivals.may_be_stopped, columns["arrival"], columns["delivered"], columns["action"])
-        fates = [arrivals.find(row) if may_be else None for row, may_be in zip(rows, candidates, strict=True)]
+        candidates = map(may_be_stopped, columns["arrival"], columns["delivered"], columns["action"])
+        fates = [find_arrival(row) if may_be else None for row, may_be in zip(rows, candidates, strict=True)]
         columns["arrival"] = [arrival and arrival.fate for arrival in fates]
         columns["late_ms"] = [arrival and round(arrival.late_ns / 1e6) for arrival in fates]
         columns["copies"] = [

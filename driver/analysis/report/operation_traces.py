@@ -12,7 +12,6 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any, TypedDict
 
-from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.operations.calls import read_calls
 from raftmon.driver.analysis.messages.operations.record import OperationTrace, PartRow
 from raftmon.driver.analysis.messages.operations.tracer import OperationTracer
@@ -71,7 +70,7 @@ def trace_operations(recording: Recording, indexes: Sequence[int], zero_ns: int)
     traces = {}
     try:
         with DamageGuard("the traces of operations"):
-            tracer = OperationTracer(recording, Arrivals(recording.messages, recording.capture))
+            tracer = OperationTracer(recording)
             calls = {call.index: call for call in read_calls(recording, set(indexes))}
             deadline_s = time.thread_time() + _MAX_CPU_S
             for index in indexes:

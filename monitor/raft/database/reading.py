@@ -46,6 +46,7 @@ class LiveConnection(sqlite3.Connection):
     """A connection whose queries request current messages from the recorder."""
 
     folder: Path | None = None
+    is_older = False  # than ``SCHEMA_VERSION``
     _last_request_s = 0.0
 
     def execute(self, sql: str, parameters: Any = (), /) -> sqlite3.Cursor:
@@ -160,7 +161,7 @@ def _set_meta(connection: sqlite3.Connection, **values: object) -> None:
         connection.executemany("INSERT OR REPLACE INTO meta VALUES (?, ?)", rows)
 
 
-def open_store(path: Path, wall_offset_ns: int = 0) -> sqlite3.Connection:
+def open_store(path: Path, wall_offset_ns: int = 0) -> LiveConnection:
     """Return a read-only connection to a ``messages.sqlite``, with access to columns by name.
 
     ``wall_offset_ns`` leads from a run's clock to UTC. With it, a database that has UTC is read on the run's clock.
@@ -181,7 +182,8 @@ def open_store(path: Path, wall_offset_ns: int = 0) -> sqlite3.Connection:
 
     text = "" if row is None else str(row[0])
     version = check_format(path, int(text) if text.isdecimal() else text, SCHEMA_VERSION)
-    table = _adapt_or_find_foreign_table(connection, older=version < SCHEMA_VERSION)
+    connection.is_older = version < SCHEMA_VERSION
+    table = _adapt_or_find_foreign_table(connection)
     if table is not None:
         raise InputError(
             f"{path} is not a message database (its {table} is not raftmon's); make one with raftmon decode"
@@ -191,13 +193,14 @@ def open_store(path: Path, wall_offset_ns: int = 0) -> sqlite3.Connection:
     return connection
 
 
-def _copy_to_run_clock(original: sqlite3.Connection, wall_offset_ns: int) -> sqlite3.Connection:
+def _copy_to_run_clock(original: LiveConnection, wall_offset_ns: int) -> LiveConnection:
     """Return a temporary copy with the run's times. A view could subtract the offset, but could not use the indexes."""
     copy = _connect("")
     original.backup(copy)
     convert_message_times(copy, lambda time_ns: time_ns - wall_offset_ns)
     _set_meta(copy, clock="monotonic", wall_offset_ns=wall_offset_ns)
-    _adapt_or_find_foreign_table(copy, older=True)
+    copy.is_older = original.is_older
+    _adapt_or_find_foreign_table(copy)
     return copy
 
 
@@ -213,11 +216,10 @@ def _columns_of(connection: sqlite3.Connection, table: str) -> tuple[str, ...]:
     return tuple(row[1] for row in connection.execute(f"PRAGMA main.table_info({table})"))
 
 
-def _adapt_or_find_foreign_table(connection: sqlite3.Connection, *, older: bool) -> str | None:
+def _adapt_or_find_foreign_table(connection: LiveConnection) -> str | None:
     """Compare the tables with the current schema, and return the first that raftmon cannot have created, or None.
 
-    If the database is ``older``, temporary views supply missing columns as NULL, and missing tables as empty. A
-    message's ``action`` is computed from its ``verdict``.
+    If the database is older, temporary views supply missing columns, and missing tables as empty.
     """
     kinds = dict(connection.execute("SELECT name, type FROM sqlite_master").fetchall())
     for table, columns in _columns().items():
@@ -225,21 +227,33 @@ def _adapt_or_find_foreign_table(connection: sqlite3.Connection, *, older: bool)
         if set(columns) <= set(present):
             continue
         is_not_a_table = table in kinds and not present  # such as a view, which may be endless
-        if not older or is_not_a_table:
+        if not connection.is_older or is_not_a_table:
             return table
 
         if not present:
             connection.execute(f"CREATE TEMP TABLE {table} ({', '.join(columns)})")
-            continue
-        added = {column: "NULL" for column in columns if column not in present}
-        if table == "messages" and "action" in added and "verdict" in present:
-            connection.create_function("action_of", 1, _compute_action, deterministic=True)
-            added["action"] = _COMPUTED_ACTION
-        if table not in ("meta", "entries"):  # they are WITHOUT ROWID
-            added["rowid"] = "rowid"
-        selected = ", ".join(f"{value} AS {column}" for column, value in added.items())
-        connection.execute(f"CREATE TEMP VIEW {table} AS SELECT *, {selected} FROM main.{table}")
+        else:
+            supply_columns(connection, table)
     return None
+
+
+def supply_columns(connection: sqlite3.Connection, table: str, **expressions: str) -> None:
+    """Hide a table of an older database behind a view with today's columns, of which ``expressions`` compute some.
+
+    Other missing columns are NULL, but a message's ``action`` follows from its ``verdict``.
+    """
+    present = _columns_of(connection, table)
+    if not present:
+        return
+    values = {column: column if column in present else "NULL" for column in _columns()[table]} | expressions
+    if table == "messages" and "action" not in present and "verdict" in present:
+        connection.create_function("action_of", 1, _compute_action, deterministic=True)
+        values["action"] = _COMPUTED_ACTION
+    if table not in ("meta", "entries"):  # they are WITHOUT ROWID
+        values["rowid"] = "rowid"
+    selected = ", ".join(f"{value} AS {column}" for column, value in values.items())
+    connection.execute(f"DROP VIEW IF EXISTS temp.{table}")
+    connection.execute(f"CREATE TEMP VIEW {table} AS SELECT {selected} FROM main.{table}")
 
 
 def _compute_action(verdict: object) -> str | None:

@@ -73,12 +73,12 @@ def test_first_difference(a: str, b: str, at: int | None) -> None:
 
 def test_a_fault_waits_for_the_rare_message_before_it_or_counts_appends(tmp_path: Path) -> None:
     appends = [("MsgApp", "n1", "n2")] * 5
-    folder = run(tmp_path, [*appends[:2], ("MsgVote", "n2", "n3"), *appends])
+    folder = run(tmp_path, [*appends[:2], ("MsgVote", "n2", "n3"), *appends]).folder
     fault = PlannedFault("halves", 0.3, 1.3)
     row = {"start_ns": 450_000_000}
-    found = [one.when for one in trigger_variants(folder.folder, fault, row)]
+    found = [one.when for one in trigger_variants(folder, fault, row)]
     assert found == ["n2->n3 MsgVote", "n1->n2 MsgApp"]
-    assert all(one.stop_s == 1.0 for one in trigger_variants(folder.folder, fault, row))
+    assert all(one.stop_s == 1.0 for one in trigger_variants(folder, fault, row))
     assert with_nth_trigger(folder, fault, row, 0).when == "MsgVote"
     assert with_nth_trigger(folder, fault, {"start_ns": 5_000_000_000}, 0) is None  # nothing of late
     assert with_nth_trigger(folder, fault, {"start_ns": 250_000_000}, 150_000_000).when == "MsgApp"

@@ -6,7 +6,7 @@ import sqlite3
 from collections.abc import Iterable
 from functools import cached_property
 
-from raftmon.driver.analysis.messages.arrivals import Arrivals
+from raftmon.driver.analysis.messages.arrivals import Arrivals, find_arrival
 from raftmon.driver.analysis.messages.backlog import read_all_waits_ns
 from raftmon.driver.analysis.messages.operations.calls import ClientCall
 from raftmon.driver.analysis.messages.operations.record import Hop
@@ -22,10 +22,10 @@ _ACKNOWLEDGEMENT_NS = 40_000_000  # the arrival of a late message is dated by an
 class MessageLookup:
     """A run's messages, with their arrivals and the voters of each group."""
 
-    def __init__(self, recording: Recording, arrivals: Arrivals) -> None:
+    def __init__(self, recording: Recording) -> None:
         self.recording = recording
         self.connection = recording.messages
-        self.arrivals = arrivals
+        self.arrivals = Arrivals(recording.messages, recording.capture, recording.log)
         self.members = list_members(recording.messages)
         self._zero_ns = recording.zero_ns
 
@@ -83,7 +83,7 @@ class MessageLookup:
         if arrived_ns is not None:
             when = "at" if arrived_ns <= call.end_ns else "too late, at"
             return f"reached {target} {when} {self.format_time(arrived_ns)}"
-        arrival = self.arrivals.find(message)
+        arrival = find_arrival(message)
         is_lost = arrival is not None and arrival.fate is Fate.LOST
         return f"was lost on its way to {target}" if is_lost else f"is not known to have reached {target}"
 

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from functools import cached_property
 
 from raftmon.driver.analysis.faults import read_faults
-from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.operations.calls import ClientCall
 from raftmon.driver.analysis.messages.operations.log_path import LogPath, list_transaction_writes
 from raftmon.driver.analysis.messages.operations.lookup import MessageLookup
@@ -25,8 +24,8 @@ _OF_LEADER = """
 class OperationTracer:
     """Traces a run's operations. With ``to_all_nodes``, an entry is followed until every node has committed it."""
 
-    def __init__(self, recording: Recording, arrivals: Arrivals, *, to_all_nodes: bool = False) -> None:
-        self._lookup = MessageLookup(recording, arrivals)
+    def __init__(self, recording: Recording, *, to_all_nodes: bool = False) -> None:
+        self._lookup = MessageLookup(recording)
         self._log_path = LogPath(self._lookup, to_all_nodes=to_all_nodes)
         self._log = recording.log
         self._faults = read_faults(recording.folder)

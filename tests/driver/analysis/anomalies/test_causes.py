@@ -11,7 +11,7 @@ from raftmon.driver.analysis.anomalies.evidence import NodeRestart, ViolatingMes
 from raftmon.driver.analysis.anomalies.explain import UNKNOWN, explain
 from raftmon.driver.analysis.anomalies.origins import find_origin
 from raftmon.driver.histories.history import History
-from raftmon.driver.storage.older_runs.messages import read_sender_and_term
+from raftmon.driver.storage.older_runs.messages import add_senders
 from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import summarize
@@ -27,9 +27,11 @@ DISPLACED = "a client got the result of the entry that replaced its own"
 
 def witnesses(first, second):
     """Two messages as older recordings have them, with the sender and the term only in the sentence."""
-    return (
-        ViolatingMessage(2 * S, 1, first, *read_sender_and_term({"sentence": first})),
-        ViolatingMessage(6 * S, 2, second, *read_sender_and_term({"sentence": second})),
+    stored = [{"time_ns": 2 * S, "sentence": first}, {"time_ns": 6 * S, "sentence": second}]
+    rows = json.loads(add_senders(json.dumps(stored), ""))
+    return tuple(
+        ViolatingMessage(row["time_ns"], packet, row["sentence"], row.get("source"), row.get("term", 0))
+        for packet, row in enumerate(rows, 1)
     )
 
 

@@ -152,7 +152,9 @@ def test_a_term_that_goes_back_over_a_restart():
 
 
 def test_a_second_vote_with_a_restart_of_that_node_in_between():
-    votes = tuple(ViolatingMessage(at_s * S, 7, f"MsgVoteResp n2->{to} term 2") for at_s, to in ((2, "n1"), (5, "n3")))
+    votes = tuple(
+        ViolatingMessage(at_s * S, 7, f"MsgVoteResp n2->{to} term 2", "n2") for at_s, to in ((2, "n1"), (5, "n3"))
+    )
     broken = evidence(
         rule="one_vote", broken="n2 voted in term 2 for n1 and for n3", means="at most one vote", messages=votes
     )

@@ -12,6 +12,7 @@ from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.trace import NodeProgress, WriteTrace
 from raftmon.driver.analysis.messages.writes import find_by_index
 from raftmon.driver.cli import main
+from raftmon.setup.util.run_log import RunLog
 from tests.driver.analysis.messages.recordings import MILLISECOND_NS, acknowledge, announce, append, record
 from tests.monitor.raft.wire import message, put
 
@@ -19,7 +20,7 @@ CAPTURES = Path(__file__).parents[3] / "monitor" / "raft" / "data"
 
 
 def trace_entry(connection, index):
-    return WriteTrace(connection, find_by_index(connection, index)[0], Arrivals(connection, None))
+    return WriteTrace(connection, find_by_index(connection, index)[0], Arrivals(connection, None, RunLog()))
 
 
 def test_a_node_that_lost_the_append_neither_has_the_entry_nor_commits_it(tmp_path):
