@@ -265,6 +265,7 @@ class Counters(Struct, frozen=True):
     # The answer to ``windows``, and what is known only at the end.
     rule_windows: list[RuleWindowRow] = []
     rule_hits: list[RuleHitsRow] = []
+    rule_texts: dict[str, str] = {}
     finished: bool = False
     disturbed: list[str] = []
 

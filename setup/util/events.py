@@ -671,6 +671,10 @@ class MessageRedelivered(Requested):
     to: str
     text: str
 
+    def describe(self) -> str:
+        """Return a few words for a timeline."""
+        return f"message {self.message} was delivered again to {self.to}: {self.text}"
+
 
 @_event()
 class RulesChanged(Requested):

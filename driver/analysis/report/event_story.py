@@ -11,6 +11,7 @@ from raftmon.driver.analysis.report.story_values import text_of, to_seconds
 from raftmon.setup.util.events import (
     FaultEvent,
     HealthAfterFault,
+    MessageRedelivered,
     MonitorEvent,
     NodeEvent,
     RunEvent,
@@ -66,7 +67,7 @@ def _build_event_row(event: RunEvent, began_ns: int) -> dict[str, Any]:
         "text": ", ".join(text_of(fields[name]) for name in _SHOWN_FIELDS if fields.get(name)),
         "fault": fields.get("fault", ""),
         "author": fields.get("author", ""),
-        "note": event.describe() if isinstance(event, NodeEvent) else "",
+        "note": event.describe() if isinstance(event, NodeEvent | MessageRedelivered) else "",
     }
 
 

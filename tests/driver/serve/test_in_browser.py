@@ -19,12 +19,9 @@ from tests.driver.analysis.report.test_web import hostile_run
 from tests.driver.serve.test_app import TOKEN, at, made
 from tests.driver.serve.test_campaigns import explored, swept
 from tests.support.browsing import browser, serious
+from tests.support.counters import complete_counters
 
 __all__ = ["browser"]
-
-FOLDED_RULE = {
-    "name": "r1", "rule": f"{'n1->n2 and ' * 8}MsgSnap drop", "start_ns": 1, "stop_ns": 2, "hits": 1, "links": [],
-}  # fmt: skip
 
 
 @pytest.fixture(scope="module")
@@ -41,7 +38,10 @@ def server(tmp_path_factory):
     failover = RunFolder.create(store, "failover")
     record_failover(failover.path)
     failover.save("results.json", failover.load("results.json") | {"valid": "invalid"})
-    failover.save("monitor.json", {"rule_windows": [FOLDED_RULE], "rules": {"r1": {"packets": 1, "hits": 1}}})
+    failover.save(
+        "monitor.json",
+        complete_counters({"rules": {"r1": {}}, "rule_texts": {"r1": f"{'n1->n2 and ' * 8}MsgSnap drop"}}),
+    )
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(operation_traces, "MAX_TRACES", 0)
         write_report(Recording(failover))

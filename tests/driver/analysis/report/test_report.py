@@ -15,6 +15,7 @@ from tests.driver.analysis.report.test_linearization import Page
 from tests.driver.analysis.results.test_outages import tell
 from tests.driver.checkers.making import INFO, history, op
 from tests.monitor.raft.wire import message
+from tests.support.counters import complete_counters
 
 MS = 1_000_000
 
@@ -179,3 +180,14 @@ def test_a_command_is_shown_as_code_and_a_value_keeps_its_backticks(tmp_path):
     reasons = ["the value `x` is odd (see `raftmon check <b>`)"]
     (tmp_path / "results.json").write_bytes(orjson.dumps({"valid": "unknown", "reasons": reasons}))
     assert "the value `x` is odd (see <code>raftmon check &lt;b&gt;</code>)" in render_report(Recording.open(tmp_path))
+
+
+def test_a_message_that_was_delivered_again_and_a_rule_that_matched_nothing_are_told(tmp_path):
+    whole_run(tmp_path)
+    event = {"event": "message-delivered-again", "author": "me", "message": 7, "to": "n2", "text": "MsgVote <b>"}
+    (tmp_path / "events.jsonl").write_bytes(orjson.dumps({"time_ns": 1500 * MS, **event}) + b"\n")
+    counters = complete_counters({"rules": {"r1": {}}, "rule_texts": {"r1": "MsgSnap drop"}})
+    (tmp_path / "monitor.json").write_bytes(orjson.dumps(counters))
+    text = render_report(Recording.open(tmp_path))
+    assert "At 1.50 s, message 7 was delivered again to n2: MsgVote &lt;b&gt;" in text
+    assert "<td>r1: MsgSnap drop</td>" in text
