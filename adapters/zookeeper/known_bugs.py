@@ -13,4 +13,13 @@ KNOWN_BUGS = (
         after=[Precondition.RESTART],
         signature=Signature(CLIENT_CHECKERS),
     ),
+    # A new server saves its first snapshot without a sync (restore in FileTxnSnapLog.java), but syncs its log. After a
+    # power cut it finds a log without a snapshot, and refuses to start. Seen on 3.8.0; we know of no report.
+    KnownBug(
+        "",
+        name="zookeeper-empty-snapshot",
+        title="a new server does not start after a power cut",
+        crash="No snapshot found, but there are log entries",
+        has_scenario=False,
+    ),
 )

@@ -12,6 +12,7 @@ _JAVASCRIPT_ERROR = re.compile(r"\[?\w*(Error|Exception)\b")
 _JAVASCRIPT_POINTER = re.compile(r"\s*\^+")  # below the statement that has thrown
 _RUST_PANIC = re.compile(r"thread '.*panicked at ")
 _STACK_FRAME = re.compile(r"\s+(at |from |\.\.\. \d+ )")  # of Java, .NET and Ruby
+_JAVA_CAUSE = "Caused by: "
 _USAGE_PREFIXES = ("Usage:", "Usage of ")
 _FATAL = re.compile(r'\bFATAL\b|\bERROR .*\bfatal\b|^\{"level":"fatal"')
 _AFTER_FATAL = 100  # lines of its stack trace, and of other threads that go on logging
@@ -60,7 +61,10 @@ def find_error(lines: Sequence[str]) -> str:
     for line, following in pairwise(lines):
         if line.strip() and following.startswith(_USAGE_PREFIXES):
             return line
-    return next((line for line in reversed(lines) if not _STACK_FRAME.match(line)), lines[-1])
+
+    texts = [line for line in lines if not _STACK_FRAME.match(line)] or [lines[-1]]
+    # A server in Java may log its exit after the exception that caused it.
+    return next((line for line in reversed(texts[-2:]) if line.startswith(_JAVA_CAUSE)), texts[-1])
 
 
 def _find_thrown(lines: Sequence[str]) -> str | None:

@@ -16,6 +16,7 @@ NODE = "\n    at main.js:5\n\nNode.js v20.20.2"
         ("throw new Corrupt('log')\n^\n\n", "Corrupt: log", NODE),
         ("", "thread 'main' panicked at src/log.rs:5:9:\nno entry", "\nnote: run with `RUST_BACKTRACE=1`"),
         ("started\n", 'Exception in thread "main" java.io.EOFException', "\n\tat Log.read(Log.java:5)\n\t... 2 more"),
+        ("RuntimeException: no\n", "Caused by: IOException: no snapshot", "\n\t... 4 more\nERROR Exiting JVM"),
         ("", "raft.rb:5:in `load': no entry (RuntimeError)", "\n\tfrom raft.rb:9:in `<main>'"),
         ('Traceback (most recent call last):\n  File "kv.py", line 5\n', "KeyError: 7", ""),
         ("", '{"level":"fatal","msg":"failed to read WAL"}', '\n{"level":"info","msg":"peer became active"}'),
