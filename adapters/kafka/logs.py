@@ -25,7 +25,7 @@ def find_anomaly(stage: Stage, *names: str) -> str | None:
     result = next(candidate for candidate in stage.judge("log") if candidate.checker == "kafka")
     if set(result.details.get("anomalies", {})) & set(names):
         return result.sentence
-    final_reads = stage.cluster.final_reads
+    final_reads = stage.cluster.run.facts.final_reads
     if result.valid is not Valid.YES or final_reads is None or final_reads.unread:
         raise CouldNotSetUp(f"the logs were not read to their ends: {result.sentence}")
     return None

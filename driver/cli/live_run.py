@@ -7,7 +7,6 @@ import io
 import os
 import subprocess
 import sys
-from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -26,6 +25,9 @@ from raftmon.setup.process.sandbox import inside
 
 if TYPE_CHECKING:
     from raftmon.driver.analysis.results.results import Results
+    from raftmon.driver.run.plan import RunPlan
+    from raftmon.driver.run.run import Run
+    from raftmon.driver.run.runner import Drive
 LOG_WIDTH = 120
 """Columns of the output where it goes to a file or a pipe."""
 _DRIVER_THREADS = 4
@@ -35,7 +37,7 @@ _SANDBOX_THREADS = 8  # two of the sandbox itself, six of the monitor and the re
 def carry_out(
     config: RunConfig,
     store: Path,
-    interact: Callable[[Any, Any], Any] | None = None,
+    drive: Drive | None = None,
     *,
     quiet: bool = False,
     serve: bool = False,
@@ -43,8 +45,8 @@ def carry_out(
 ) -> tuple[RunFolder, Results, NeutralConsole]:
     """Check the configuration, enter the sandbox, execute the run, and show its progress.
 
-    Returns the run's folder, its results, and the console, which is standard error if ``quiet``. ``interact`` and
-    ``in_memory`` are passed to ``run``. With ``serve``, a browser can show the run while it lasts.
+    Returns the run's folder, its results, and the console, which is standard error if ``quiet``. ``drive`` and
+    ``in_memory`` are passed to ``execute``. With ``serve``, a browser can show the run while it lasts.
     """
     check_store(store)
     adapter = system(config.system, config.adapter_options())
@@ -65,7 +67,7 @@ def carry_out(
 
     # What only the command inside needs is imported there: the outer process waits, and a refused run needs none of it.
     from raftmon.driver.cli.run_heading import describe_plan
-    from raftmon.driver.run.runner import run
+    from raftmon.driver.run.runner import execute
     from raftmon.driver.run.screen import RunScreen
 
     end_as_by_ctrl_c()
@@ -73,26 +75,24 @@ def carry_out(
     width = None if sys.stdout.isatty() else terminal_columns(sys.stderr) or terminal_columns(sys.stdin) or LOG_WIDTH
     console = NeutralConsole(stderr=quiet, highlight=False, width=width)
     screen = RunScreen(console)
-    screen.announce(describe_plan(plan, is_interactive=interact is not None and not config.programs))
+    screen.announce(describe_plan(plan, is_interactive=drive is not None and not config.programs))
     with contextlib.ExitStack() as stack:
         # Faults print their steps, and must not wait for a reader. Output that is captured in memory has none.
         with contextlib.suppress(io.UnsupportedOperation):
             output: Any = stack.enter_context(contextlib.closing(NonBlockingOutput(console.file)))
             screen = RunScreen(NeutralConsole(file=output, highlight=False, width=width))
         stack.callback(screen.close)
-        folder, results = run(config, store, screen, interact, in_memory=in_memory)
+        folder, results = execute(config, store, screen, drive, in_memory=in_memory)
     return folder, results, console
 
 
-def make_shell(config: RunConfig) -> Callable[[Any, Any], None]:
-    """Return a function for ``carry_out`` that opens a Python prompt with the live cluster."""
+def drive_by_shell(run: Run, _plan: RunPlan) -> None:
+    """Open a Python prompt with the live cluster. This is a ``drive`` for ``carry_out``."""
+    from raftmon.driver.run.runner import prompting
+    from raftmon.driver.testing.shell import open_shell
 
-    def interact(cluster: Any, _: Any) -> None:
-        from raftmon.driver.testing.shell import open_shell
-
-        open_shell(cluster, config.seed)
-
-    return interact
+    with prompting(run):
+        open_shell(run)
 
 
 def _serve_live(store: Path) -> None:

@@ -18,7 +18,7 @@ from raftmon.driver.analysis.exports.reckon import write_results
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.ignored_options import warn_of_ignored
-from raftmon.driver.cli.live_run import carry_out, make_shell
+from raftmon.driver.cli.live_run import carry_out, drive_by_shell
 from raftmon.driver.cli.run_options import draw_seed
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.topologies.registry import honour_latency
@@ -83,7 +83,7 @@ def main(arguments: argparse.Namespace) -> int:
         raise InputError(f"--result-location {target}: there is no folder {target.absolute().parent}")
     warn_of_ignored("reckon", arguments, _find_inapplicable(arguments))
 
-    folder, results, console = carry_out(config, arguments.store, make_shell(config) if arguments.debug else None)
+    folder, results, console = carry_out(config, arguments.store, drive_by_shell if arguments.debug else None)
     console.print(box(results, str(folder.path), verbose=arguments.verbose), crop=False)
     if not arguments.debug:
         count = write_results(Recording(folder), target)

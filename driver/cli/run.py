@@ -10,15 +10,14 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Callable
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING
 
 import orjson
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.ignored_options import describe_ignored_options
-from raftmon.driver.cli.live_run import carry_out, make_shell
+from raftmon.driver.cli.live_run import carry_out, drive_by_shell
 from raftmon.driver.cli.run_options import (
     add_run_command_line,
     config_of,
@@ -28,6 +27,9 @@ from raftmon.driver.cli.run_options import (
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.storage.run_folder import find_run
 from raftmon.setup.process.sandbox import inside
+
+if TYPE_CHECKING:
+    from raftmon.driver.run.runner import Drive
 
 
 @command(__doc__)
@@ -48,21 +50,21 @@ def main(arguments: argparse.Namespace) -> int:
         if arguments.client or arguments.instances or arguments.client_timeout or arguments.client_user:
             config = replace(config, **read_program_options(arguments))
 
-    interact: Callable[[Any, Any], Any] | None = None
+    drive: Drive | None = None
     if arguments.shell:  # the user injects faults at the prompt
         config = replace(config, faults="none")
-        interact = make_shell(config)
+        drive = drive_by_shell
     if config.programs:
         from raftmon.driver.run.external_client import OwnProgram
 
-        interact = OwnProgram(config)
+        drive = OwnProgram(config)
 
     ignored = describe_ignored_options(arguments, make_plan(config))
     if not inside():  # the command runs again inside the sandbox, and should warn only once
         for warning in ignored:
             print(f"raftmon run: warning: {warning}", file=sys.stderr)
 
-    folder, results, console = carry_out(config, arguments.store, interact, quiet=arguments.json, serve=arguments.serve)
+    folder, results, console = carry_out(config, arguments.store, drive, quiet=arguments.json, serve=arguments.serve)
     results = replace(results, warnings=[*ignored, *results.warnings])
     if arguments.json:
         output = {"path": str(folder.path), **results.to_json()}

@@ -83,7 +83,7 @@ def main(arguments: argparse.Namespace) -> int:
     folder, results, output = carry_out(
         plan.run,
         arguments.store,
-        lambda cluster, _run_plan: run_session(plan, console, cluster),
+        lambda run, _run_plan: run_session(plan, console, run),
         serve=arguments.serve,
         in_memory=True,
     )

@@ -79,7 +79,7 @@ class Interruption:
         self._previous_handlers: dict[signal.Signals, Any] = {}
         self._timer: threading.Timer | None = None
         self._first: tuple[int, float] | None = None  # a signal, and when it came
-        self._is_deferred = False
+        self.is_deferred = False
         self._reserve_s: float | None = None
         self._alarm_handler: Any = None  # the one before ``_on_alarm``, while that is installed
         self.deadline_s: float | None = None
@@ -116,7 +116,7 @@ class Interruption:
 
         Ctrl-C on a terminal then sets no deadline, because the user can press it again.
         """
-        self._is_deferred = True
+        self.is_deferred = True
 
     @contextlib.contextmanager
     def reserving(self, reserve_s: float) -> Iterator[None]:
@@ -161,7 +161,7 @@ class Interruption:
             resend = threading.Timer(_RESEND_S, os.kill, (os.getpid(), number))
             resend.daemon = True
             resend.start()
-        elif self._note_signal(number) and not self._is_deferred:
+        elif self._note_signal(number) and not self.is_deferred:
             raise KeyboardInterrupt
 
     def _leave_prompt(self, number: int, _frame: FrameType | None) -> None:
@@ -184,11 +184,11 @@ class Interruption:
         self._first = number, time.monotonic()
         terminal = find_terminal()
         was_interrupted.set()
-        if self._is_deferred and number == signal.SIGINT and terminal is not None:
+        if self.is_deferred and number == signal.SIGINT and terminal is not None:
             tell("interrupted: the run ends and is judged; Ctrl-C again aborts it", terminal)
             return True
         self._set_deadline()
-        if self._is_deferred:
+        if self.is_deferred:
             tell(f"interrupted: the run ends within {self._end_s:g} s; interrupt again to abort at once")
         return True
 

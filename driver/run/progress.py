@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 WORKING = "working"
 STOPPING = "taking the cluster down"
 STOPPING_AND_DECODING = f"{STOPPING}, and decoding the remaining messages"
@@ -18,6 +20,22 @@ PHASES = {
     "writing the report": "the verdict is in results.json already",
 }
 """How long each phase of a run may take beside the work itself, in words; past that it is given up."""
+
+
+class Progress:
+    """Gets what a user may want to see of a run. This class shows nothing, and ``RunScreen`` shows all."""
+
+    def phase(self, text: str) -> None:
+        """Show that a phase begins."""
+
+    def event(self, text: str) -> None:
+        """Show a sentence."""
+
+    def began(self, begin_ns: int) -> None:
+        """Count seconds from this time (CLOCK_MONOTONIC)."""
+
+    def work(self, done_s: float, whole_s: float, stats: dict[str, Any]) -> None:
+        """Show how far the clients are."""
 
 
 def progress_line(what: str, elapsed_s: float, share: float | None, limit_s: float | None) -> str:

@@ -7,12 +7,13 @@ import time
 from typing import Any
 
 from rich.console import Console
-from rich.progress import BarColumn, Progress, TextColumn
+from rich.progress import BarColumn, TextColumn
+from rich.progress import Progress as ProgressBar
 from rich.text import Text
 
 from raftmon.driver.escaping import neutral
 from raftmon.driver.quantities import count_outcomes
-from raftmon.driver.run.progress import PHASES, WORKING, progress_line
+from raftmon.driver.run.progress import PHASES, WORKING, Progress, progress_line
 from raftmon.driver.wrapping import ERASE_ROW, has_progress_row, wrap_text
 
 FIRST_S = 5.0
@@ -21,7 +22,7 @@ EVERY_S = 10.0
 _STAMP_WIDTH = 10
 
 
-class RunScreen:
+class RunScreen(Progress):
     """The progress of one run. On a terminal only its events stay, and each phase replaces the one before it."""
 
     def __init__(self, console: Console) -> None:
@@ -30,7 +31,7 @@ class RunScreen:
         self._phase_row = ""
         self._drawing = threading.RLock()
         self._began_ns: int | None = None
-        self._bar: Progress | None = None
+        self._bar: ProgressBar | None = None
         self._task: Any = None
         self._next_line_s = 0.0
         self._phase_over = threading.Event()
@@ -104,7 +105,7 @@ class RunScreen:
 
         if self._bar is None:
             self.close()
-            self._bar = Progress(
+            self._bar = ProgressBar(
                 TextColumn(" " * _STAMP_WIDTH + WORKING),
                 BarColumn(),
                 TextColumn("{task.fields[counts]}"),

@@ -10,7 +10,7 @@ from typing import Any
 from raftmon.adapters.registry import with_servers
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
 from raftmon.driver.analysis.verdict.judge import explain_run
-from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, Play
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, PlayResult
@@ -56,7 +56,7 @@ def _describe_untested(stage: Stage) -> str:
 
 
 class ScenarioExecution:
-    """One attempt of a scenario. An experiment overrides what is saved: ``create_folder`` and ``conclude``."""
+    """One attempt of a scenario. An experiment overrides what is saved: ``run_name``, ``describe`` and ``conclude``."""
 
     def __init__(self, loaded: LoadedScenario, request: AttemptRequest) -> None:
         self.scenario = loaded.scenario
@@ -65,7 +65,7 @@ class ScenarioExecution:
 
     def run(self) -> AttemptResult:
         """Make the attempt. Raises InputError if the scenario asks for an impossible cluster."""
-        folder = self.create_folder()
+        folder = RunFolder.create(Path(self.request.store), self.run_name)
         began_s = time.monotonic()
         try:
             ending = self._play(folder)
@@ -89,9 +89,9 @@ class ScenarioExecution:
 
     def _play(self, folder: RunFolder) -> PlayResult:
         """Start the scenario's cluster, run its ``play`` function on it, and stop the cluster."""
-        request = self.request
-        with Cluster(self._plan_cluster(), folder) as cluster:
-            stage = Stage(self.scenario, cluster, request.seed, self._loaded.folder, on_control=request.is_control)
+        settings, about = self.describe()
+        with Run.create(self._make_spec(), folder, settings=settings, about=about) as run:
+            stage = Stage(self.scenario, run, self._loaded.folder, on_control=self.request.is_control)
             with contextlib.closing(stage):
                 ending = call_play(self._loaded.play, stage)
 
@@ -101,7 +101,7 @@ class ScenarioExecution:
             return PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=untested, mistake=False)
         return ending
 
-    def _plan_cluster(self) -> ClusterSpec:
+    def _make_spec(self) -> ClusterSpec:
         """Return the cluster that the scenario declares, with the server version and seed of this attempt."""
         scenario = self.scenario
         adapter_options = dict(scenario.options)
@@ -127,34 +127,24 @@ class ScenarioExecution:
             peers=self.request.peers,
         )
 
-    def run_config(self) -> dict[str, Any]:
-        """Return the fields of a run's configuration that the checkers read."""
-        return {
-            "workload": self.scenario.workload,
-            "system": self.scenario.system,
-            "nodes": self.scenario.nodes,
-            "seed": self.request.seed,
-            "peers": self.request.peers,
-            "start_timeout_s": self.request.start_timeout_s,
-            "scripts": self.scenario.rules,
-        }
+    @property
+    def run_name(self) -> str:
+        """The name of the folder in the store that the scenario's runs share."""
+        return f"reproduce-{self.scenario.name}"
 
-    def create_folder(self) -> RunFolder:
-        """Create the run's folder, with its ``config.json``."""
+    def describe(self) -> tuple[dict[str, Any], dict[str, Any]]:
+        """Return the ``settings`` and the fields ``about`` the run that config.json needs beside the cluster's."""
         request = self.request
-        config: dict[str, Any] = {
-            "config": {**self.run_config(), "server": request.version},
+        about: dict[str, Any] = {
             "scenario": self.scenario.name,
             "where": self._loaded.where,
-            "server": request.version,
+            "release": request.version,
             "control": request.is_control,
             "call": request.call,
         }
         if self.scenario.documented:  # it shows an anomaly that the system allows
-            config["promises"] = {}
-        folder = RunFolder.create(Path(request.store), f"reproduce-{self.scenario.name}")
-        folder.save_config(config)
-        return folder
+            about["promises"] = {}
+        return {"workload": self.scenario.workload}, about
 
     def conclude(self, folder: RunFolder, result: AttemptResult) -> None:
         """Add the explanations of a reproduced bug to ``result``, save ``results.json``, and clean up the folder."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import shutil
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -26,13 +27,13 @@ from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import Wire
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.health import await_recovery, has_lasting_rules, note_processes
+from raftmon.driver.run.cluster.health import has_lasting_rules
 from raftmon.driver.run.faults.base import Effect, Unavailable
 from raftmon.driver.run.faults.membership import MemberChanges
+from raftmon.driver.run.faults.registry import plan_schedule
 from raftmon.driver.run.faults.schedule import with_whole_paths
-from raftmon.driver.run.faults.worker import FaultWorkers
-from raftmon.driver.run.final_reads import ask_stores, read_back
+from raftmon.driver.run.run import Run
+from raftmon.driver.run.spec import LoadSpec
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.clients_fixture import TestClients
@@ -41,7 +42,6 @@ from raftmon.driver.testing.judging import complete_facts
 from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.recorded_client import RecordedClient
 from raftmon.driver.testing.run_warnings import Notice
-from raftmon.driver.workloads.registry import workload as make_workload
 from raftmon.monitor.control.client import read_counters
 from raftmon.monitor.raft.database.query import find_highest_term
 from raftmon.monitor.raft.database.reading import open_messages
@@ -59,7 +59,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _READ_S = 5.0
-_STORES_S = 2.0
 _LOOK_AGAIN_S = 0.1
 _NOT_RETRIED = (*MISTAKES, CouldNotSetUp, ServerMissing)
 """Exceptions that are raised immediately, because waiting does not help."""
@@ -68,16 +67,14 @@ _NOT_RETRIED = (*MISTAKES, CouldNotSetUp, ServerMissing)
 class Stage:
     """The cluster of one attempt. The pytest fixtures have the same methods."""
 
-    def __init__(
-        self, scenario: Scenario, cluster: Cluster, seed: str, folder: Path | None = None, *, on_control: bool = False
-    ) -> None:
+    def __init__(self, scenario: Scenario, run: Run, folder: Path | None = None, *, on_control: bool = False) -> None:
         self.scenario = scenario
-        self.inner = cluster  # the driver's own object, which the three below wrap for the authors of scenarios
+        self._run = run
+        self.inner = run.cluster  # the driver's own object, which the three below wrap for the authors of scenarios
         self.on_control = on_control
-        self.cluster = TestCluster(cluster)
+        self.cluster = TestCluster(run)
         self.monitor = TestMonitor(self.cluster)
-        self.clients = TestClients(self.cluster, seed)
-        self._seed = seed
+        self.clients = TestClients(self.cluster)
         self._scenario_folder = folder
         self._last_output_by_node: dict[str, str] = {}
 
@@ -180,9 +177,11 @@ class Stage:
         """
         workload = whole_path(workload or self.scenario.workload, self._scenario_folder)
         faults = with_whole_paths(faults, self._scenario_folder)
-        with self.clients.working(workload, **{"at_least": 0, **options}):
-            records = FaultWorkers.run_schedule(self.inner, faults, seconds, seed or self._seed)
-        self.cluster.activity.faults += records  # they may excuse a node in ``broken``
+        run = self._run
+        seed = seed or self.inner.spec.seed
+        planned = plan_schedule(faults, self.nodes, seconds, seed)
+        with self.clients.working(workload, **{"at_least": 0, **options}), run.scheduling(planned, seed) as records:
+            run.wait(seconds)
         for fault in (record.to_json() for record in records):
             if sentence := describe_failure(fault) if fault["error"] else describe_unmet_fault(fault):
                 self.cluster.activity.warnings.add(Notice(sentence, is_unmet=True))
@@ -190,8 +189,8 @@ class Stage:
 
     def read_back(self, workload: str | None = None) -> None:
         """Read the workload's data through every node, as the last phase of a run does: its keys, or its queues."""
-        instance = make_workload(whole_path(workload or self.scenario.workload, self._scenario_folder))
-        read_back(self.inner, instance, _READ_S)
+        name = whole_path(workload or self.scenario.workload, self._scenario_folder)
+        self._run.read_back(LoadSpec(name, op_timeout_s=_READ_S))
 
     def broken(self, *checkers: str, workload: str | None = None) -> str | None:
         """Return the message of the first of these checks of a run (default: all) that is *invalid*, or None.
@@ -219,22 +218,16 @@ class Stage:
     def _observe_nodes(self, *, waits: bool, lifts: bool) -> RunFacts:
         """Return the facts so far, and record the hashes of the nodes' data."""
         inner = self.inner
-        activity = self.cluster.activity
-        facts = RunFacts(
-            began_ns=activity.began_ns,
-            ended_ns=time.monotonic_ns(),
-            final_reads=self.cluster.final_reads,
-            faults=[record.to_json() for record in activity.faults],
-        )
+        run = self._run
+        run.end_work()
         if lifts:
-            facts.lifted_rules = inner.lift_user_rules("for the recovery")
+            run.lift_rules("for the recovery")
         if waits and inner.is_undisturbed() and not has_lasting_rules(inner):
-            await_recovery(inner, facts, _STORES_S, lambda _text: None)
-        ask_stores(inner, _STORES_S)
-        note_processes(inner, facts)
-        if facts.lifted_rules:
+            run.await_recovery()
+        run.compare_stores()
+        if run.facts.lifted_rules:
             inner.restore_user_rules()
-        return facts
+        return copy.copy(run.collect_facts())
 
     def leader(self, timeout_s: float = 30.0) -> str:
         """Wait for a leader, and return its name."""

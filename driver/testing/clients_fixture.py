@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from typing import Any
 
 from raftmon.adapters.hooks import hooks
@@ -19,10 +19,7 @@ from raftmon.driver.checkers.base import TEST_NAME, Result, Valid, combine
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.outages import OUTAGE_MS
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.run.clients.fleet import ClientFleet
-from raftmon.driver.run.cluster.restored_keys import clear_workload_keys
 from raftmon.driver.run.cluster.settling import await_settled
-from raftmon.driver.run.final_reads import ask_stores, read_back
 from raftmon.driver.run.spec import LoadSpec
 from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.incidents import Incident
@@ -35,17 +32,14 @@ from raftmon.driver.testing.hosts import resolve_hosts
 from raftmon.driver.testing.judging import complete_facts
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.unrecorded import account_for_unrecorded
-from raftmon.driver.workloads.registry import omit_missing_cas, workload
+from raftmon.driver.workloads.registry import omit_missing_cas
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.waiting import eventually, until
 
 _POLL_S = 0.2
 _STATUS_S = 2.0
-_UNTIL_STOPPED_S = 24 * 3600.0
 _RECONNECT_S = 30.0
-_FLUSH_S = 10.0
-"""How long the clients of a failed test may take to complete the history, after their last operation."""
 
 
 @dataclass(slots=True)
@@ -65,9 +59,8 @@ class TestClients:
 
     __test__ = False
 
-    def __init__(self, cluster: TestCluster, seed: str) -> None:
+    def __init__(self, cluster: TestCluster) -> None:
         self._cluster = cluster
-        self._seed = seed
 
     @block("clients.working")
     def working(
@@ -97,36 +90,22 @@ class TestClients:
 
         inner = self._cluster.inner
         parameters |= omit_missing_cas(name, parameters, hooks(inner.adapter).client_class())
-        load = LoadSpec(name, parameters, self._seed, clients, pin, rate, op_timeout_s=op_timeout_s)
+        load = LoadSpec(name, parameters, inner.spec.seed, clients, pin, rate, op_timeout_s=op_timeout_s)
 
-        clear_workload_keys(inner, name, parameters)
-        fleet = ClientFleet(inner.spec, load, inner.folder.path, inner.launch)
-        try:
-            fleet.start()
-            fleet.wait_connected()
+        run = self._cluster.run
+        with run.working(load) as fleet:
             work = Work(so_far=fleet.stats, refusals=fleet.refusals())
-            fleet.begin(time.monotonic_ns(), _UNTIL_STOPPED_S)
             eventually(lambda: fleet.stats().ok >= at_least, f"{at_least} operations that were ok")
             yield work
-            fleet.stop()
-            work.stats = fleet.join()
-        except KeyboardInterrupt:
-            raise
-        except BaseException:
-            # Killed clients would leave their last writes out of the history, and reads of them would be anomalies.
-            fleet.end_within(op_timeout_s + _FLUSH_S)
-            raise
-        finally:
-            fleet.close()
+        work.stats = fleet.stats()
 
         if self._cluster.thorough and has_stale_reads(inner.system):
             # A deposed leader may answer for seconds after a heal, and a stale final read would count as a lost write.
             await_settled(inner, _RECONNECT_S, may_be_stale=True)
             # The new leader may have answered the read that went through the deposed one.
             until(self._has_at_most_one_leader, _RECONNECT_S, _POLL_S)
-        self._cluster.final_reads = read_back(inner, workload(name, parameters), op_timeout_s)
+        run.read_back(load)
         activity.ran_workload = True
-        activity.client_counts = asdict(work.stats)
 
     def _has_at_most_one_leader(self) -> bool:
         statuses = self._cluster.inner.statuses(_STATUS_S).values()
@@ -184,7 +163,7 @@ class TestHistory:
             activity.workload = activity.workload or workload_name
 
         unrecorded = account_for_unrecorded(folder, activity, live=True)
-        facts = RunFacts(final_reads=self._cluster.final_reads)
+        facts = RunFacts(final_reads=self._cluster.run.facts.final_reads)
         results = check_history(folder, workload_name) + last_reads_result(
             read_history(folder.path), facts, (), Counters()
         )
@@ -208,7 +187,7 @@ class TestHistory:
         Raises RaftmonError if the system lacks the capability Hash. Call it once per test, after the workload.
         """
         inner = self._cluster.inner
-        ask_stores(inner, timeout_s)
+        self._cluster.run.compare_stores(timeout_s)
         results = stores_result(inner.folder, inner.topology.node_names())
         if not results:
             raise RaftmonError(f"{inner.system} has no hash of its stores that could be compared")

@@ -20,13 +20,11 @@ from raftmon.adapters.capabilities import Backups
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 from raftmon.driver.analysis.applications.verdict import check_holders
-from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.run.applications.commands import parse_command, path_with_tools
 from raftmon.driver.run.applications.instance import Application, InstanceSpec
 from raftmon.driver.run.applications.users import find_user
-from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.group_choice import choose_group
 from raftmon.driver.run.cluster.health import nodes_answering
 from raftmon.driver.run.faults.base import (
@@ -40,10 +38,11 @@ from raftmon.driver.run.faults.base import (
 )
 from raftmon.driver.run.faults.disks import PowerCut
 from raftmon.driver.run.faults.grudges import between
-from raftmon.driver.run.faults.injector import FaultInjector, Injection
+from raftmon.driver.run.faults.injector import Injection
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
 from raftmon.driver.run.faults.schedule import fault_and_options
 from raftmon.driver.run.faults.steps import CutStep
+from raftmon.driver.run.run import Run
 from raftmon.driver.storage.fault_record import FaultOwner, FaultRecord
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.stored_results import KnownBugRow
@@ -82,7 +81,6 @@ class Activity:
     faults: list[FaultRecord] = field(default_factory=list)
     workload: str = ""
     ran_workload: bool = False
-    client_counts: dict[str, Any] = field(default_factory=dict)
     plain_writes: PlainWrites = field(default_factory=PlainWrites)
     program_since_ns: int | None = None
     has_outside_backup: bool = False
@@ -111,18 +109,16 @@ class TestCluster:
 
     __test__ = False  # so that pytest does not collect it as a test class
 
-    def __init__(self, cluster: Cluster, client_timeout_s: float = 5.0) -> None:
-        self.inner = cluster
-        self._injector = FaultInjector(cluster, are_nested=True)
-        self.activity = Activity(
-            time.monotonic_ns(), self._injector.records, has_outside_backup=bool(cluster.restore_count)
-        )
+    def __init__(self, run: Run, client_timeout_s: float = 5.0) -> None:
+        self.run = run
+        self.inner = cluster = run.cluster
+        self._injector = run.injector
+        self.activity = Activity(time.monotonic_ns(), run.faults, has_outside_backup=bool(cluster.restore_count))
         cluster.begin_clock(self.activity.began_ns)
         cluster.own_client_hosts.clear()
         self.spent = False
         self.thorough = False  # whether the test's marker has ``thorough=True``
         self.is_judged = True  # False if the marker has ``judge=False``
-        self.final_reads = FinalReads()
         self.worked = False  # whether clients have run a workload
         self._timeout_s = client_timeout_s
         self.members = TestMembers(self)

@@ -22,7 +22,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.scratch_run import open_scratch_run
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.file_listing import provoke_messages, read_listing
-from raftmon.driver.testing.start import start_cluster
+from raftmon.driver.testing.start import create_run
 from raftmon.setup.errors import EXIT_BROKEN_PIPE, EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError, RaftmonError
 from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.process.sandbox import enter
@@ -77,9 +77,9 @@ def _list_understanding(arguments: argparse.Namespace) -> int:
     """
     enter()
     with open_scratch_run(arguments.store) as scratch:
-        with start_cluster(_make_options(arguments), "listed", RunFolder(scratch.path)) as cluster:
-            provoke_messages(cluster)
-        listing = read_listing(cluster)
+        with create_run(_make_options(arguments), "listed", folder=RunFolder(scratch.path)) as run:
+            provoke_messages(run.cluster)
+        listing = read_listing(run.cluster)
 
     print(*listing.format_lines(), sep="\n", flush=True)
     report_fields(arguments.append_json, **listing.to_json())
@@ -103,11 +103,11 @@ def _make_options(arguments: argparse.Namespace) -> dict[str, Any]:
 def _find_failure(arguments: argparse.Namespace, folder: RunFolder) -> str:
     """Return what is wrong with a cluster behind the monitor, an empty text if nothing is."""
     try:
-        with start_cluster(_make_options(arguments), "presented", folder) as cluster:
-            test_cluster = TestCluster(cluster)
+        with create_run(_make_options(arguments), "presented", folder=folder) as run:
+            test_cluster = TestCluster(run)
             try:
                 test_cluster.client(test_cluster.nodes[0]).write("contract-presented", 1)
-                return await_together(cluster) or ""
+                return await_together(run.cluster) or ""
             finally:
                 test_cluster.close()
     except InputError:

@@ -257,7 +257,7 @@ def clients(cluster: Any) -> Any:
     """Return the client hosts (raftmon.driver.testing.clients_fixture.TestClients)."""
     from raftmon.driver.testing.clients_fixture import TestClients
 
-    return TestClients(cluster, cluster.inner.spec.seed)
+    return TestClients(cluster)
 
 
 @pytest.fixture

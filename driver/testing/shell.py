@@ -8,9 +8,9 @@ import importlib
 from random import randrange
 from typing import Any
 
-from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.faults.base import Effect
 from raftmon.driver.run.faults.registry import catalogue
+from raftmon.driver.run.run import Run
 from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.monitor_fixture import TestMonitor
@@ -46,14 +46,14 @@ class Faults:
         self._active_faults.close()
 
 
-def open_shell(cluster: Cluster, seed: str) -> None:
+def open_shell(run: Run) -> None:
     """Run a prompt until the user leaves it. It uses IPython if installed, otherwise code.interact."""
-    test_cluster = TestCluster(cluster)
+    test_cluster = TestCluster(run)
     faults = Faults(test_cluster)
     scope: dict[str, Any] = {
         "cluster": test_cluster,
-        "monitor": TestMonitor(test_cluster) if cluster.monitor is not None else None,
-        "clients": TestClients(test_cluster, seed),
+        "monitor": TestMonitor(test_cluster) if run.cluster.monitor is not None else None,
+        "clients": TestClients(test_cluster),
         "faults": faults,
         "history": TestHistory(test_cluster),
     }

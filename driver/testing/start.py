@@ -1,12 +1,11 @@
-"""Creates the cluster of one test from the plugin's options."""
+"""Translates the plugin's options into the spec of a test's cluster, and creates its run."""
 
 from __future__ import annotations
 
 import functools
 import os
 import re
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +14,8 @@ from raftmon.adapters.hooks import hooks, record_options
 from raftmon.adapters.raft_traits import traits_of, with_defaults
 from raftmon.adapters.registry import has_registers, system, with_server
 from raftmon.driver.quantities import duration_s
-from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.options import spoken_codec
+from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.system_title import list_settings
@@ -57,12 +56,8 @@ _PLUGIN_OPTIONS = (
     "thorough",
     "needs_registers",
 )
-_OWN_FIELDS = ("server", "server_flags")
-"""The adapter's options that config.json has beside ``options``."""
 IF_POSSIBLE = "if possible"
 """A value of the option ``disks``: a directed test that can also find a bug by a kill starts even without FUSE."""
-_RECORDED_FIELDS = ("system", "seed", "rules", "scripts", "rule_options", "codecs", "disks", "start_timeout_s")
-"""The fields of ClusterSpec that config.json has under the same name."""
 _LONGEST_NAME = 100
 
 
@@ -137,32 +132,8 @@ def plan_cluster(options: Mapping[str, Any]) -> tuple[ClusterSpec, Adapter]:
     return spec, adapter
 
 
-def _describe(spec: ClusterSpec, given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the content of config.json, with the fields that the checkers read in the folder of a run."""
-    config: dict[str, Any] = {
-        "workload": "register",
-        **{name: getattr(spec, name) for name in _RECORDED_FIELDS},
-        "nodes": len(spec.topology.nodes),
-        "options": {name: value for name, value in spec.system_options.items() if name not in _OWN_FIELDS},
-        "client_hosts": len(spec.topology.clients),
-        "spares": len(spec.topology.spares),
-        "server_flags": spec.system_options.get("server_flags", ()),
-    }
-    if server := spec.system_options.get("server"):
-        config["server"] = str(server)
-
-    # The cluster has further settings, which raftmon has added in order to steer it.
-    given_options = {name: value for name, value in config["options"].items() if name in given}
-    return {
-        "config": config,
-        "settings": list(list_settings(given_options, given.get("server_flags") or ())),
-    }
-
-
-def prepare_cluster(
-    options: Mapping[str, Any], test: str, script: str = "test", folder: RunFolder | None = None
-) -> ObservedCluster:
-    """Return a cluster that is not started yet. Unless it is given one, it gets a new folder in ``store/SCRIPT-TEST``.
+def create_run(options: Mapping[str, Any], test: str, script: str = "test", folder: RunFolder | None = None) -> Run:
+    """Return a run that is not started yet. Unless it is given one, it gets a new folder in ``store/SCRIPT-TEST``.
 
     Raises InputError, and NoFuse. Ends the test as not applicable if the option ``unless`` rules it out.
     """
@@ -176,13 +147,11 @@ def prepare_cluster(
 
     name = re.sub(r"[^\w.-]+", "-", f"{script}-{test}")[:_LONGEST_NAME].strip("-")
     folder = folder or RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders
-    folder.save_config(_describe(spec, options))
-    return ObservedCluster(spec, folder, adapter=adapter)
 
-
-@contextmanager
-def start_cluster(options: Mapping[str, Any], test: str, folder: RunFolder | None = None) -> Iterator[Cluster]:
-    """Yield a running cluster for the length of the block. Raises InputError."""
-    with prepare_cluster(options, test, folder=folder) as cluster:
-        yield cluster
-    cluster.folder.hand_over()
+    # The adapter has further options, which raftmon has added in order to steer the cluster.
+    given = {name: value for name, value in spec.system_options.items() if name in options and name != "server_flags"}
+    about = {
+        "shown_settings": tuple(list_settings(given, options.get("server_flags") or ())),
+        "thorough": bool(options.get("thorough")),
+    }
+    return Run.create(spec, folder, about=about, cluster_class=ObservedCluster, adapter=adapter)

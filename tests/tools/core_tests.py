@@ -40,6 +40,7 @@ TESTS_OF = {
     "driver/analysis/report/timeline.py": _ACCOUNT,
     "driver/analysis/messages/operations": ["tests/driver/analysis/messages/test_operations.py"],
     "driver/run/cluster": _RUNS,
+    "driver/run/run.py": _RUNS,
     "driver/run/runner.py": _RUNS,
     "driver/testing/scripts/test_sanity.py": _list_script_tests("sanity"),
     "driver/testing/scripts/test_multi_client.py": _list_script_tests("multi-client"),

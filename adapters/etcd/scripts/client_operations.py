@@ -149,8 +149,7 @@ def checkpoint_leases(session: Session) -> str:
     """A new leader and a restarted cluster go on from a lease's checkpoint, until the lease is renewed."""
     remaining_s = LEASE_S // 2
     lease = session.ask("LeaseGrant", TTL=LEASE_S).ID
-    inner = session.cluster.inner
-    with contextlib.closing(Stage(Scenario(), inner, inner.spec.seed)) as stage:
+    with contextlib.closing(Stage(Scenario(), session.cluster.run)) as stage:
         try:
             propose_checkpoint(stage, session.leader, lease, remaining_s)  # etcd's own comes after five minutes
         except CouldNotSetUp as error:

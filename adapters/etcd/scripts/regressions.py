@@ -47,7 +47,7 @@ def _play(bug: KnownBug, loaded: LoadedScenario, cluster: TestCluster) -> str:
             stage.hand_over(loaded.scenario.leader)
         return loaded.play(stage)
 
-    with contextlib.closing(Stage(loaded.scenario, inner, inner.spec.seed)) as stage:
+    with contextlib.closing(Stage(loaded.scenario, cluster.run)) as stage:
         result = call_play(play, stage)
     _require_no_other_crash(bug, cluster)
     with judge.judging():

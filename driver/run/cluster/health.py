@@ -145,12 +145,6 @@ def await_recovery(cluster: Cluster, facts: RunFacts, timeout_s: float, say: Cal
         facts.not_serving = dict.fromkeys(late, round(waited_s, 1))
 
 
-def note_processes(cluster: Cluster, facts: RunFacts) -> None:
-    """Note in ``facts`` which programs have ended unasked, and which nodes run."""
-    facts.running = list(cluster.alive())
-    facts.exits = cluster.list_exits()
-
-
 def await_together(cluster: Cluster) -> str | None:
     """Return None as soon as the nodes have exchanged data. After some time, return a message that they have not.
 

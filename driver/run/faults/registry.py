@@ -15,12 +15,13 @@ from raftmon.driver.run.faults.builtin import FAULTS, node_kinds
 from raftmon.driver.run.faults.clients import KillClients
 from raftmon.driver.run.faults.links import PARTITIONS
 from raftmon.driver.run.faults.membership import MemberFault
+from raftmon.driver.run.faults.schedule import PlannedFault, plan_faults
 from raftmon.driver.run.faults.steps import CutStep, KillStep, PauseStep, StopStep, UpgradeStep, WipeStep
 from raftmon.driver.storage.repetition import FAULTS_OF_TESTS
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import first_line, kinds_of
 
-__all__ = ["STEP_FAULTS", "catalogue", "fault_kind", "fault_kinds", "make_fault", "random_faults"]
+__all__ = ["STEP_FAULTS", "catalogue", "fault_kind", "fault_kinds", "make_fault", "plan_schedule", "random_faults"]
 
 STEP_FAULTS: Mapping[str, Callable[..., Fault]] = {
     "kill": KillStep,
@@ -108,3 +109,8 @@ def random_faults() -> tuple[str, ...]:
 def make_fault(name: str, options: Mapping[str, str], nodes: tuple[str, ...]) -> Fault:
     """Return a new fault with this name. Raises InputError if the name or an option is unknown."""
     return fault_kind(name, nodes).made(name, options, nodes)
+
+
+def plan_schedule(text: str, nodes: tuple[str, ...], duration_s: float, seed: str) -> list[PlannedFault]:
+    """Return the faults of a ``--fault`` text for these nodes. Raises InputError if the text is invalid."""
+    return plan_faults(text, partial(fault_kind, nodes=nodes), duration_s, seed=seed, random_from=random_faults())

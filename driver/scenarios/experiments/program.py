@@ -5,15 +5,14 @@ from __future__ import annotations
 import time
 from dataclasses import asdict, replace
 from pathlib import Path
+from typing import Any
 
 from raftmon.driver.analysis.account.reading import require_raft
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.run.cluster.health import note_processes
-from raftmon.driver.run.faults.worker import FaultWorkers
+from raftmon.driver.run.faults.registry import plan_schedule
 from raftmon.driver.run.finish import conclude
-from raftmon.driver.run.runner import LEADER_S, await_leader
 from raftmon.driver.scenarios.execution import ScenarioExecution
 from raftmon.driver.scenarios.experiments.published import (
     CutWindow,
@@ -70,22 +69,20 @@ class ExperimentProgram:
         nodes = self._experiment.nodes
         heal_s = LEAD_S + self._settings.cut_s
         duration_s = heal_s + self._settings.after_s
-        facts = self.facts
-        facts.leader_before = await_leader(stage.inner, LEADER_S)
+        run = stage.cluster.run
+        self.facts = run.facts
+        run.note_first_leader()
         with stage.clients.working(
             clients=CLIENTS_PER_NODE * nodes, rate=RATE * nodes, op_timeout_s=OP_TIMEOUT_S, at_least=20
         ):
-            schedule = fault_text(self._experiment, stage.cluster.leader(), stage.nodes, LEAD_S, heal_s)
-            records = FaultWorkers.run_schedule(stage.inner, schedule, duration_s, stage.inner.spec.seed, hurry=True)
-            facts.ended_ns = time.monotonic_ns()
-        self.window = _find_cut_window(records, facts.ended_ns)
-
-        facts.faults = [record.to_json() for record in records]
-        facts.clients = stage.cluster.activity.client_counts
-        facts.final_reads = stage.cluster.final_reads
-        facts.leader_after = await_leader(stage.inner, OP_TIMEOUT_S)
-        facts.deaths = stage.inner.deaths()
-        note_processes(stage.inner, facts)
+            text = fault_text(self._experiment, stage.cluster.leader(), stage.nodes, LEAD_S, heal_s)
+            faults = plan_schedule(text, stage.nodes, duration_s, stage.inner.spec.seed)
+            with run.scheduling(faults, hurry=True) as records:
+                run.wait(duration_s)
+            ended_ns = run.end_work()
+        self.window = _find_cut_window(records, ended_ns)
+        run.note_last_leader(OP_TIMEOUT_S)
+        run.note_processes()
 
         # Note how much of the time processes waited for a CPU, because load distorts the measured outages.
         waited_after_s = _read_cpu_wait_s()
@@ -100,12 +97,13 @@ class ExperimentExecution(ScenarioExecution):
         self._program = ExperimentProgram(experiment(request.where), settings)
         super().__init__(self._program.to_scenario(request.start_timeout_s), request)
 
-    def create_folder(self) -> RunFolder:
-        name = self.scenario.name
-        folder = RunFolder.create(Path(self.request.store), f"compare-{name}-{self.scenario.system}")
-        config = {**self.run_config(), "op_timeout_s": OP_TIMEOUT_S, "rate": RATE * self.scenario.nodes}
-        folder.save_config({"config": config, "experiment": name, "server": self.request.server or ""})
-        return folder
+    @property
+    def run_name(self) -> str:
+        return f"compare-{self.scenario.name}-{self.scenario.system}"
+
+    def describe(self) -> tuple[dict[str, Any], dict[str, Any]]:
+        settings = {"op_timeout_s": OP_TIMEOUT_S, "rate": RATE * self.scenario.nodes}
+        return settings, {"experiment": self.scenario.name, "release": self.request.server or ""}
 
     def conclude(self, folder: RunFolder, result: AttemptResult) -> None:
         """Measure outages and elections, check the run, and put both into ``result``, the results and the report."""

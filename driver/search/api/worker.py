@@ -14,7 +14,7 @@ from typing import Any
 
 from raftmon.adapters.api_spec import Api
 from raftmon.adapters.registry import with_server
-from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.search.api.executor import ProgramResult, ProgramRun
 from raftmon.driver.search.api.faults import Nodes
@@ -185,8 +185,8 @@ class ApiWorker:
             system_options={**self._options, **self._api.options(program.settings)},
             start_timeout_s=_START_S,
         )
-        cluster = Cluster(spec, folder, network=self._network_for(spec.topology))
-        return Nodes(self._cluster_cleanup.enter_context(cluster), self._api)
+        run = Run.create(spec, folder, network=self._network_for(spec.topology))
+        return Nodes(self._cluster_cleanup.enter_context(run).cluster, self._api)
 
     def _network_for(self, topology: Topology) -> Network:
         """Return the network of the last cluster if it fits, because a new one takes longer than a program."""

@@ -5,18 +5,18 @@ from __future__ import annotations
 import contextlib
 import secrets
 import signal
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 
 from raftmon.adapters.registry import with_server
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run.faults.registry import fault_kind, random_faults
-from raftmon.driver.run.faults.schedule import PlannedFault, check_triggers, plan_faults
+from raftmon.driver.run.faults.registry import plan_schedule
+from raftmon.driver.run.faults.schedule import PlannedFault, check_triggers
+from raftmon.driver.run.run import Run
+from raftmon.driver.run.runner import prompting
 from raftmon.driver.search.debugger.commands import REGISTER, carry_out
 from raftmon.driver.search.debugger.console import Console, PageConsole, Terminal
 from raftmon.driver.search.debugger.faults import SessionFaults, check_faults, convert_times, own_time, remove_pauses
@@ -109,8 +109,7 @@ def plan_session(config: DebugConfig) -> DebugPlan:
 
 def _plan_faults(config: DebugConfig, nodes: tuple[str, ...], seed: str) -> list[PlannedFault]:
     """Parse ``--fault`` into a schedule. Raises InputError for faults that the debugger does not support."""
-    kind_of = partial(fault_kind, nodes=nodes)
-    faults = plan_faults(config.faults, kind_of, _DURATION_S, seed=seed, random_from=random_faults())
+    faults = plan_schedule(config.faults, nodes, _DURATION_S, seed)
     check_triggers(faults, nodes)
     check_faults(faults, nodes)
 
@@ -135,8 +134,9 @@ def _read_subject_and_steps(config: DebugConfig) -> tuple[Subject, list[str]]:
     return subject, steps
 
 
-def run_session(plan: DebugPlan, console: Console, cluster: Cluster) -> Callable[[RunFolder, RunFacts], None]:
-    """Let the user step through a cluster. Return the function that removes the pauses from the run's records."""
+def run_session(plan: DebugPlan, console: Console, run: Run) -> None:
+    """Let the user step through a run's cluster. Afterwards, remove the pauses from the run's records."""
+    cluster = run.cluster
     nodes = cluster.topology.node_names()
     groups = _DATA_GROUPS.get(cluster.adapter.name, "")
 
@@ -146,9 +146,9 @@ def run_session(plan: DebugPlan, console: Console, cluster: Cluster) -> Callable
     # The freezer stops nodes and clients between steps. Its callbacks read ``client_pids`` and ``faults`` only later.
     client_pids: list[int] = []
     freezer = Freezer(lambda: [*pids_of(nodes), *client_pids], lambda: pids_of(faults.paused))
-    freezer.prepare()
 
-    with contextlib.ExitStack() as stack:
+    with prompting(run), contextlib.ExitStack() as stack:
+        freezer.prepare()
         stack.enter_context(_open_console(console, cluster.folder))
         network = stack.enter_context(contextlib.closing(_take_network(cluster, groups)))
         if network.clients is not None:
@@ -164,16 +164,14 @@ def run_session(plan: DebugPlan, console: Console, cluster: Cluster) -> Callable
         session.faults = faults if plan.faults else None
         _run_schedules(session, executor, history)
 
-    def finish(folder: RunFolder, facts: RunFacts) -> None:
-        """Rewrite the times of the run's records and faults as if the cluster had never been stopped."""
-        remove_pauses(folder.path, freezer.pauses)
-        # The facts get no end, so that a time without operations does not count as an outage.
-        facts.began_ns = session.began_ns
-        facts.requires_acts = False  # the user may leave at any time
-        to_own_time = own_time(freezer.pauses)
-        facts.faults = [convert_times(record.to_json(), to_own_time) for record in faults.records]
-
-    return finish
+    # Rewrite the times of the run's records and faults as if the cluster had never been stopped.
+    facts = run.facts
+    remove_pauses(run.folder.path, freezer.pauses)
+    # The facts get no end, so that a time without operations does not count as an outage.
+    facts.began_ns = session.began_ns
+    facts.requires_acts = False  # the user may leave at any time
+    to_own_time = own_time(freezer.pauses)
+    facts.faults = [convert_times(record.to_json(), to_own_time) for record in faults.records]
 
 
 @contextlib.contextmanager

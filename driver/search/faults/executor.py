@@ -12,38 +12,31 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.verdict.judge import check_nodes, run_checkers
 from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
 from raftmon.driver.analysis.verdict.wire import new_violations
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.run.clients.fleet import ClientFleet
-from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.health import await_recovery, has_lasting_rules, nodes_answering, note_processes
-from raftmon.driver.run.cluster.plan import record_declarations
-from raftmon.driver.run.cluster.restored_keys import clear_workload_keys
+from raftmon.driver.run.cluster.health import has_lasting_rules, nodes_answering
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run.faults.schedule import PlannedFault
-from raftmon.driver.run.faults.worker import FaultWorkers
-from raftmon.driver.run.final_reads import ask_stores, read_back
 from raftmon.driver.run.plan import RunPlan, make_plan
+from raftmon.driver.run.run import Run
 from raftmon.driver.search.faults.generator import Schedule, keeps_warm
 from raftmon.driver.search.messages.in_flight import FaultInterval, mark, states_since
+from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.workloads.registry import workload
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.waiting import until
 
-_LEAD_S = 0.15  # for all clients to learn when they begin
 _DECODE_S = 60.0  # on a busy machine, the recorder decodes nothing until it is asked to
-_HEAL_S = 20.0
 _FINAL_READS_S = 3.0
 _ASK_STORES_S = 1.0
-_CHECK_ALIVE_S = 0.2
 _RECOVER_S = 10.0  # for a cluster that need not recover
 
 
@@ -72,8 +65,8 @@ class FaultTrialResult:
     began_ns: int | None = None
     history: bytes = b""
     """The contents of history.jsonl, if the trial failed."""
-    declarations: dict[str, Any] = field(default_factory=dict)
-    """Those of the adapter, for config.json."""
+    config: Config = field(default_factory=Config)
+    """The record of the trial's config.json."""
     cluster: str | None = None
     """The cluster's folder, if that is kept."""
     own_failure: RaftmonError | None = None
@@ -90,14 +83,13 @@ class _ClientsNotConnected(Exception):
 
 
 class FaultExecutor:
-    """Runs trials on one cluster. ``plan`` has a fault of every kind that may be requested."""
+    """Runs trials on the cluster of a run. ``plan`` has a fault of every kind that may be requested."""
 
-    def __init__(self, cluster: Cluster, plan: RunPlan, folder: Path) -> None:
-        self._cluster = cluster
+    def __init__(self, run: Run, plan: RunPlan) -> None:
+        self._run = run
+        self._cluster = cluster = run.cluster
         self._plan = plan
-        self._folder = folder
         self._new_violations = new_violations(cluster.folder.path)
-        self._declarations = record_declarations(cluster.adapter)
         self._faults: list[dict[str, Any]] = []  # of all trials, because damage may show in a later one
 
     def execute(self, case: FaultCase) -> FaultTrialResult:
@@ -116,33 +108,37 @@ class FaultExecutor:
             return self._run_trial(case)
         except _ClientsNotConnected as failure:
             # Clients also time out on a busy machine. Only the nodes show whether an earlier trial damaged them.
-            if self._must_recover() and (trouble := self._await_recovery(RunFacts(), must_recover=True)):
+            if self._must_recover() and (trouble := self._await_recovery(self._run, must_recover=True)):
                 raise RaftmonError(trouble) from failure
             return FaultTrialResult(trouble=str(failure.error), own_failure=failure.error)
 
     def _run_trial(self, case: FaultCase) -> FaultTrialResult:
         cluster = self._cluster
         config = _config_of_trial(self._plan.config, case.number)
-        folder = RunFolder(self._folder / "trials" / f"{case.number:05}")
+        folder = RunFolder(self._run.folder.path / "trials" / f"{case.number:05}")
         folder.path.mkdir(parents=True)
-        folder.save_config({"config": config.to_json(), **self._declarations})
-        clear_workload_keys(cluster, config.workload, config.workload_parameters())
+        trial = self._run.create_trial(folder, config.to_json())
+        load = config.to_load()
+        try:
+            trial.connect(load)
+        except RaftmonError as error:
+            raise _ClientsNotConnected(error) from error
 
         with open_messages(cluster.folder.path) as database:
             start_mark = mark(database)
-            began_ns, records = self._run_clients(folder, config, list(case.schedule.faults), case.number)
+            seed = f"{config.seed}/{case.number}"
+            with trial.working(load), trial.scheduling(case.schedule.faults, seed) as records:
+                trial.wait(config.duration_s)
             fault_rows = [record.to_json() for record in records]
             self._faults += map(_without_heal_timeout, records)
 
             must_recover = self._must_recover()
-            faults_so_far = [dict(fault) for fault in self._faults]
-            facts = RunFacts(began_ns=began_ns, ended_ns=time.monotonic_ns(), faults=faults_so_far)
-            trouble = self._await_recovery(facts, must_recover=must_recover)
-            work = workload(config.workload, config.workload_parameters())
-            facts.final_reads = read_back(cluster, work, config.op_timeout_s, folder, most_s=_FINAL_READS_S)
-            ask_stores(cluster, _ASK_STORES_S, folder)
+            trouble = self._await_recovery(trial, must_recover=must_recover)
+            trial.read_back(load, _FINAL_READS_S)
+            trial.compare_stores(_ASK_STORES_S)
             trouble = trouble or self._describe_first_exit()
-            note_processes(cluster, facts)
+            facts = trial.facts
+            facts.faults = [dict(fault) for fault in self._faults]
 
             caught_up(cluster.folder.path, _DECODE_S)
             violations = self._new_violations()
@@ -160,9 +156,9 @@ class FaultExecutor:
             trouble=trouble or next(fault_errors, None),
             unrecovered=trouble is not None and must_recover,
             faults=fault_rows,
-            began_ns=began_ns,
+            began_ns=facts.began_ns,
             history=folder.history.read_bytes() if failing else b"",
-            declarations=self._declarations,
+            config=Recording(folder).config,
         )
 
     def _check(self, folder: RunFolder, facts: RunFacts) -> list[Result]:
@@ -174,54 +170,23 @@ class FaultExecutor:
             *check_nodes(cluster.folder, history, facts, cluster.read_counters(), cluster.folder.read_log()),
         ]
 
-    def _run_clients(
-        self, folder: RunFolder, config: RunConfig, faults: list[PlannedFault], number: int
-    ) -> tuple[int, list[FaultRecord]]:
-        """Run the clients under the faults. Return the time at which they began, and the record of each fault."""
-        cluster = self._cluster
-        cluster.file_watch.share_with_clients(folder.path)
-        fleet = ClientFleet(cluster.spec, config.to_load(), folder.path, cluster.launch)
-        workers = FaultWorkers(cluster, faults, f"{config.seed}/{number}")
-        try:
-            fleet.start()
-            try:
-                fleet.wait_connected(check=cluster.check_alive)
-            except RaftmonError as error:
-                raise _ClientsNotConnected(error) from error
-
-            began_ns = time.monotonic_ns() + round(_LEAD_S * 1e9)
-            fleet.begin(began_ns, config.duration_s)
-            workers.begin(began_ns)
-
-            end_ns = began_ns + round(config.duration_s * 1e9)
-            while time.monotonic_ns() < end_ns:
-                cluster.check_alive()
-                left_s = max(0.0, (end_ns - time.monotonic_ns()) / 1e9)
-                time.sleep(min(_CHECK_ALIVE_S, left_s))
-
-            workers.end(_HEAL_S)
-            fleet.join()
-        finally:
-            fleet.close()
-        return began_ns, workers.records
-
     def _must_recover(self) -> bool:
         """Whether all nodes have to serve again after the faults so far."""
         config = self._plan.config
         may_be_hindered = any("@" not in rule for rule in config.rules)
         if config.rules or config.scripts:
             may_be_hindered |= has_lasting_rules(self._cluster)
-        survives = self._declarations["survives"]
+        survives = hooks(self._cluster.adapter).survives
         return not (config.allow_crash or may_be_hindered or exceeds_promises(self._faults, config.nodes, survives))
 
-    def _await_recovery(self, facts: RunFacts, *, must_recover: bool) -> str | None:
+    def _await_recovery(self, run: Run, *, must_recover: bool) -> str | None:
         """Wait until every node serves, and return None. Otherwise return what is wrong with the cluster.
 
-        Only a cluster that ``must_recover`` gets the full time, so only then do the ``facts`` say what did not serve.
+        Only a cluster that ``must_recover`` gets the full time, so only then do the run's facts say what did not serve.
         """
         if must_recover and not self._describe_first_exit():
-            await_recovery(self._cluster, facts, self._plan.config.op_timeout_s, lambda _text: None)
-            has_recovered = bool(facts.health_after) and not facts.not_serving
+            run.await_recovery()
+            has_recovered = bool(run.facts.health_after) and not run.facts.not_serving
         else:
             has_recovered = bool(until(lambda: self._describe_first_exit() or self._all_serve(), _RECOVER_S))
         return self._describe_first_exit() or (None if has_recovered else "not every node serves after the heal")
@@ -260,7 +225,7 @@ def _list_active_faults(rows: list[dict[str, Any]]) -> list[FaultInterval]:
 def serve_trials(config: RunConfig, folder: Path, cases: Iterator[FaultCase | None]) -> Iterator[FaultTrialResult]:
     """Start a cluster, and yield the result of each case. None only waits for the start, and gets an empty result."""
     plan = make_plan(config)
-    with Cluster(plan.cluster_spec, RunFolder(folder)) as cluster:
-        executor = FaultExecutor(cluster, plan, folder)
+    with Run.create(plan.cluster_spec, RunFolder(folder), settings=plan.config.to_json()) as run:
+        executor = FaultExecutor(run, plan)
         for case in cases:
             yield FaultTrialResult() if case is None else executor.execute(case)

@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from msgspec import structs
+
 from raftmon.driver.analysis.anomalies.known_bugs import Symptoms
 from raftmon.driver.analysis.verdict.judge import explain_run
 from raftmon.driver.run.config import RunConfig
@@ -26,6 +28,7 @@ from raftmon.driver.search.faults.executor import FaultCase, FaultTrialResult
 from raftmon.driver.search.faults.generator import FaultGenerator, Schedule
 from raftmon.driver.search.faults.scenario_file import scenario_text
 from raftmon.driver.search.incidents import NOT_RECOVERED, SearchIncident
+from raftmon.driver.storage.config import StoredSettings, save_config
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
@@ -242,7 +245,8 @@ class FaultTriage(Triage[FaultCase, FaultTrialResult]):
 def _save_as_run(trial: FaultTrialResult, config: RunConfig, store: Path) -> Path:
     """Save a failed trial as a run's folder, with its history, configuration and verdict. Return the path."""
     folder = RunFolder.create(store, f"found-{config.system_name}-{config.workload}")
-    folder.save_config({"config": config.to_json(), "nodes": {}, **trial.declarations})
+    # The copy has no recording of the nodes, and the settings of a separate run with the same faults.
+    save_config(folder, structs.replace(trial.config, settings=StoredSettings(**config.to_json()), nodes={}))
     folder.history.write_bytes(trial.history)
 
     checkers = {

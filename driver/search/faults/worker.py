@@ -28,7 +28,6 @@ class FaultWorker(Worker[FaultCase, FaultTrialResult]):
         self._has_evidence = False
 
         self._folder = RunFolder.create(site.folder, f"warm-{config.system_name}")
-        self._folder.save_config({"config": config.to_json()})
         self._sandbox = SandboxWorker(partial(serve_trials, config, self._folder.path), self._folder.path / "arena.log")
 
     def execute(self, request: FaultCase, say: Say) -> FaultTrialResult:

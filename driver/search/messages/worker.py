@@ -15,8 +15,8 @@ from typing import Any
 
 from raftmon.adapters.hooks import has_local_reads
 from raftmon.driver.analysis.verdict.wire import new_violations
-from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
+from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.search.incidents import NOT_RECOVERED, SearchIncident, read_broken_rules
 from raftmon.driver.search.messages.executor import ScheduleExecutor
@@ -174,7 +174,8 @@ def _start_cluster(
     if not system.timers:
         pin_to_one_cpu(seed)
 
-    with Cluster(spec, folder) as cluster:
+    with Run.create(spec, folder) as run:
+        cluster = run.cluster
         tell(f"three nodes of {Path(spec.system).stem} after {time.monotonic() - began_s:.0f} s")
         codecs = cluster.codecs  # with a library that was recognized
         system = searched_system(spec.system, codecs)

@@ -48,7 +48,7 @@ def test_members_tell_their_state_and_clients_go_on_once_authentication_is_on(cl
     assert cluster.client("n3").read("x") == 2
     history.assert_valid()
 
-    with contextlib.closing(Stage(Scenario(), cluster.inner, "1")) as stage:
+    with contextlib.closing(Stage(Scenario(), cluster.run)) as stage:
         assert stage.etcd("n1", 30.0).get("x") == "2"
     with pytest.raises(InputError, match="while authentication is on"):
         EtcdNetwork(cluster.inner)

@@ -10,7 +10,7 @@ from raftmon.adapters.rabbitmq.adapter import RabbitMqAdapter, leads
 from raftmon.adapters.rabbitmq.client import RabbitMqClient
 from raftmon.driver.cli import run
 from raftmon.driver.cli.run_options import config_of
-from raftmon.driver.testing.start import prepare_cluster
+from raftmon.driver.testing.start import create_run
 from raftmon.driver.workloads.base import Call
 from raftmon.driver.workloads.deliveries import QueueWorkload
 from raftmon.setup.errors import InputError
@@ -104,4 +104,4 @@ def test_a_run_uses_queues_unless_the_user_names_a_workload(words, workload):
 def test_a_test_of_registers_is_not_applicable_before_a_broker_starts():
     options = {"system": "rabbitmq", "server": "/bin/true", "nodes": 3, "client_hosts": 1, "rules": [], "seed": "0"}
     with pytest.raises(pytest.skip.Exception, match="no keys"):
-        prepare_cluster({**options, "needs_registers": True}, "restart")
+        create_run({**options, "needs_registers": True}, "restart")

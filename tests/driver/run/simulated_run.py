@@ -7,7 +7,7 @@ import psutil
 
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.run import runner
+from raftmon.driver.run import run, runner
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.storage import run_folder
 from raftmon.driver.storage.client_counts import FleetStats
@@ -44,6 +44,9 @@ class FakeFleet:
         self._reach("join clients")
         return FleetStats(ok=9)
 
+    def end_within(self, _seconds):
+        return self.join()
+
     def close(self):
         self._reach("close clients")
 
@@ -56,7 +59,7 @@ class FakeFaults:
         self.begin = cluster.begin_clock
         self._reach = reach
 
-    def end(self, timeout_s):
+    def end(self, timeout_s, hurry):
         self._reach(f"heal faults within {timeout_s:g} s")
 
 
@@ -78,17 +81,17 @@ class SimulatedRun:
         self.free_mb = 5000
 
         monkeypatch.setattr(runner, "system", lambda *_: simulation.system)
-        monkeypatch.setattr(runner, "ClientFleet", self._make_fleet)
-        monkeypatch.setattr(runner, "FaultWorkers", lambda cluster, plan, *_: FakeFaults(self._reach, cluster, plan))
+        monkeypatch.setattr(run, "ClientFleet", self._make_fleet)
+        monkeypatch.setattr(run, "FaultWorkers", lambda cluster, plan, *_: FakeFaults(self._reach, cluster, plan))
         monkeypatch.setattr("raftmon.driver.run.finish.conclude", self._conclude)
         monkeypatch.setattr(run_folder, "own_to_caller", lambda path, **_: self.handed_over.append(path))
         monkeypatch.setenv("RAFTMON_OUTER_PID", f"{os.getpid()} {psutil.Process().create_time()}")
         monkeypatch.setattr("shutil.disk_usage", lambda _path: SimpleNamespace(free=self.free_mb * 1e6))
 
-    def execute(self, interact=None, *, in_memory=False, **settings):
+    def execute(self, drive=None, *, in_memory=False, **settings):
         """Return the results of a run. ``settings`` are those of ``RunConfig``."""
         defaults = {"system": "fake", "faults": "none", "duration_s": 1.0, "clients": 1, "start_timeout_s": 20.0}
-        _, results = runner.run(RunConfig(**defaults | settings), self.store, self, interact, in_memory=in_memory)
+        _, results = runner.execute(RunConfig(**defaults | settings), self.store, self, drive, in_memory=in_memory)
         return results
 
     @property

@@ -11,7 +11,7 @@ import pytest
 from raftmon.driver.run import interruption, runner
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.interruption import Interruption, end_as_by_ctrl_c, get_interruption
-from raftmon.driver.run.runner import run
+from raftmon.driver.run.runner import execute, prompting
 from raftmon.driver.storage.run_folder import FACTS
 from tests.driver.run.cluster.simulation import read_events
 
@@ -45,7 +45,7 @@ CONFIG = RunConfig(system="memory", duration_s=5.0, faults="none", seed="1")
 
 @pytest.mark.slow
 def test_an_interrupted_run_ends_early_and_is_never_valid(tmp_path):
-    folder, results = run(CONFIG, tmp_path, Interrupting("work"))
+    folder, results = execute(CONFIG, tmp_path, Interrupting("work"))
     assert results.facts.interrupted is True
     assert results.valid.value == "unknown"
     assert any("interrupted" in reason for reason in results.reasons)
@@ -143,8 +143,8 @@ def test_a_second_interrupt_keeps_the_verdict_or_the_facts_for_it(
 
 
 def test_a_session_that_sigterm_ends_counts_as_interrupted(simulated_run, monkeypatch, request):
-    def interact(_cluster, _plan):
-        with pytest.raises(SystemExit):
+    def interact(run, _plan):
+        with prompting(run), pytest.raises(SystemExit):
             signal.raise_signal(signal.SIGTERM)
 
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)

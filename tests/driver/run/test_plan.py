@@ -9,7 +9,7 @@ import pytest
 from raftmon.adapters.registry import system
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import RunPlan, make_plan
-from raftmon.driver.testing.start import start_cluster
+from raftmon.driver.testing.start import create_run
 from raftmon.setup.errors import InputError
 
 
@@ -67,7 +67,7 @@ def test_a_rules_file_that_is_no_python_is_refused_before_anything_starts(tmp_pa
     with pytest.raises(InputError, match=said):
         plan(scripts=(str(tmp_path / "big.rules"),))
     options = {"system": "memory", "nodes": 1, "rules": [str(tmp_path / "big.rules")], "store": tmp_path / "store"}
-    with pytest.raises(InputError, match=said), start_cluster(options, "mine"):
+    with pytest.raises(InputError, match=said), create_run(options, "mine"):
         pass
     assert not (tmp_path / "store").exists()
 

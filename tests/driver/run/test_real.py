@@ -15,7 +15,7 @@ from raftmon.adapters.registry import system, with_server
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run.runner import run
+from raftmon.driver.run.runner import execute
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
@@ -115,7 +115,7 @@ def test_every_peer_packet_on_the_veths_is_in_packets_pcapng_and_nothing_else_is
 
 
 def test_a_run_without_faults_disturbs_nothing(tmp_path: Path):
-    _, results = run(config(), tmp_path, Quiet())
+    _, results = execute(config(), tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
     assert results.facts.leader_before == results.facts.leader_after is not None
     counters = results.monitor
@@ -130,14 +130,14 @@ def test_a_run_without_faults_disturbs_nothing(tmp_path: Path):
 
 @pytest.mark.parametrize("nodes", [1, 9])
 def test_other_sizes_run_too(nodes: int, tmp_path: Path):
-    _, results = run(config(nodes=nodes, rate=RATE), tmp_path, Quiet())
+    _, results = execute(config(nodes=nodes, rate=RATE), tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
 
 
 def test_faults_are_done_and_healed_and_the_verdict_stands(tmp_path: Path):
     faults = "partial-partition@0.5s..2s,kill-leader@2.5s..3.5s"
     settings = config(faults=faults, duration_s=4.5, rate=RATE, clients=6, client_hosts=2)
-    folder, results = run(settings, tmp_path, Quiet())
+    folder, results = execute(settings, tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
     cut, kill = results.facts.faults
     assert cut["did"].startswith("cut n")
@@ -150,7 +150,7 @@ def test_faults_are_done_and_healed_and_the_verdict_stands(tmp_path: Path):
 
 
 def test_transparent_nodes_know_each_other_by_their_real_addresses(tmp_path: Path):
-    folder, results = run(config(transparent=True, nodes=5, rate=RATE), tmp_path, Quiet())
+    folder, results = execute(config(transparent=True, nodes=5, rate=RATE), tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
     assert results.monitor.packets > 0
     assert b"10.78." not in (folder.path / "nodes" / "n1" / "stdout.log").read_bytes()
@@ -166,7 +166,7 @@ def test_transparent_nodes_know_each_other_by_their_real_addresses(tmp_path: Pat
 def test_cap_choice_of_etcd_is_seen(options: dict[str, Any], verdict: str, label: str, tmp_path: Path):
     faults = "full-partition@1s..6s"
     settings = config(options=options, faults=faults, duration_s=7.0, rate=RATE, clients=9, op_timeout_s=0.25)
-    folder, results = run(settings, tmp_path, Quiet())
+    folder, results = execute(settings, tmp_path, Quiet())
     assert results.valid.value == verdict, results.sentences
     causes = [explanation["blame"] for explanation in results.explanations]
     assert bool(causes) == bool(options)
@@ -179,7 +179,7 @@ def test_a_mistake_in_a_rules_file_is_shown_whole_and_the_refused_run_leaves_not
     rules = tmp_path / "mine.py"
     rules.write_text('match = "n2->nn3 size > 200"\n\ndef packet(view):\n    return None\n')
     with pytest.raises(InputError) as caught:
-        run(config(scripts=(str(rules),)), tmp_path / "store", Quiet())
+        execute(config(scripts=(str(rules),)), tmp_path / "store", Quiet())
     assert all(words in str(caught.value) for words in (str(rules), "unknown host 'nn3'", "n2->nn3 size > 200"))
     assert list((tmp_path / "store").iterdir()) == []
 
@@ -192,7 +192,7 @@ def test_strict_ends_the_run_at_the_first_exception_of_a_users_rule(packets: int
         f"    if seen == {packets}:\n        raise ValueError('on purpose')\n"
     )
     with pytest.raises(RaftmonError, match="on purpose"):
-        run(config(scripts=(str(rules),), strict=True, duration_s=60.0), tmp_path / "store", Quiet())
+        execute(config(scripts=(str(rules),), strict=True, duration_s=60.0), tmp_path / "store", Quiet())
     (counters,) = (tmp_path / "store").glob("*/*/monitor.json")
     # What waits in the queue is still let go, for a second at most; 60 s would bring hundreds of thousands.
     assert packets <= orjson.loads(counters.read_bytes())["packets"] < packets + 30_000, "it ends although packets come"

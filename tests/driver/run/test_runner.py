@@ -10,6 +10,7 @@ from raftmon.adapters.hooks import SURVIVES
 from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.run import runner
 from raftmon.driver.run.progress import STOPPING, STOPPING_AND_DECODING
+from raftmon.driver.run.run import Run
 from raftmon.driver.storage.run_folder import CONFIG, STORES, json_lines
 from raftmon.monitor.rules.actions.kinds import Kill
 from tests.driver.run.cluster.simulation import CRASH, NODES, read_events
@@ -32,9 +33,9 @@ def test_a_run_goes_through_its_phases_in_order(simulation, simulated_run):
         "stopping clients",
         "heal faults within 60 s",
         "join clients",
+        "close clients",
         "final reads",
         STOPPING,
-        "close clients",
         "judging",
         "writing the report",
     ]
@@ -74,7 +75,7 @@ def test_the_plan_and_what_the_adapter_declares_are_saved_before_the_start(simul
         folder = simulated_run.folder
         saved = folder.read(CONFIG)
         assert {name: saved[name] for name in DECLARATIONS} == DEFAULTS | declared
-        assert saved["format"] == 1
+        assert saved["format"] == 3
         assert folder.read("plan.json")["config"]["seed"] == "7"
         assert folder.is_live
         assert (folder.path / ".reserve").exists()
@@ -203,7 +204,10 @@ def test_no_leader_is_awaited_if_the_system_cannot_report_one(simulation):
     cluster = simulation.start()
     cluster.adapter = object()
 
-    assert runner.await_leader(cluster, 1) is None
+    run = Run(cluster)
+    run.note_last_leader(1)
+
+    assert run.facts.leader_after is None
     assert simulation.time.elapsed_s == 0
 
 
@@ -228,16 +232,20 @@ def test_the_nodes_folders_are_kept_wherever_they_were(simulated_run, tmp_path, 
 
 
 def test_an_interactive_run_has_no_clients_and_records_what_the_user_did(simulation, simulated_run):
-    def finish(_folder, facts):
-        facts.running = simulation.list_running()
-
-    def interact(cluster, _plan):
-        cluster.kill("n2")
-        return finish
+    def interact(run, _plan):
+        with runner.prompting(run):
+            run.cluster.kill("n2")
+        run.facts.running = simulation.list_running()
 
     facts = simulated_run.execute(interact).facts
 
-    assert simulated_run.steps == ["starting the cluster", "the cluster is ready", "judging", "writing the report"]
+    assert simulated_run.steps == [
+        "starting the cluster",
+        "the cluster is ready",
+        STOPPING,
+        "judging",
+        "writing the report",
+    ]
     assert [fault["name"] for fault in facts.faults] == ["kill-n2"]
     assert facts.running == []
     assert not facts.interrupted

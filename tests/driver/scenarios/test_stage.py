@@ -4,11 +4,12 @@ import contextlib
 import json
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 
 from raftmon.adapters.base import Indefinite
-from raftmon.driver.scenarios import runner, stage
+from raftmon.driver.scenarios import runner
 from raftmon.driver.scenarios.loader import AFFECTED, LoadedScenario
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
@@ -18,7 +19,7 @@ from raftmon.setup.errors import InputError
 from tests.support.command_line import raftmon
 
 
-def test_the_number_of_clients_reaches_the_clients(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_number_of_clients_reaches_the_clients() -> None:
     given: list[object] = []
 
     @contextlib.contextmanager
@@ -26,9 +27,7 @@ def test_the_number_of_clients_reaches_the_clients(monkeypatch: pytest.MonkeyPat
         given.extend((positional, options))
         yield
 
-    monkeypatch.setattr(stage.FaultWorkers, "run_schedule", lambda *_: [])
-    made = SimpleNamespace(inner=None, clients=SimpleNamespace(working=working), _scenario_folder=None, _seed="1")
-    made.cluster = SimpleNamespace(activity=SimpleNamespace(faults=[]))
+    made = MagicMock(nodes=("n1",), clients=SimpleNamespace(working=working), _scenario_folder=None)
     assert Stage.work_under(made, "none", 0.01, "register", "seed", clients=2, keys=5) == []  # type: ignore[arg-type]
     assert given == [("register",), {"at_least": 0, "clients": 2, "keys": 5}]
 

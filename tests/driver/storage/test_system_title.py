@@ -10,7 +10,7 @@ from raftmon.driver.storage.index import select_runs
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.driver.storage.system_title import format_system_title, read_system
-from raftmon.driver.testing.start import prepare_cluster
+from raftmon.driver.testing.start import create_run
 from tests.support.terminal import on_terminal
 from tests.tools.soak_verdicts.recorded import unpack
 
@@ -116,6 +116,6 @@ def test_report_check_and_explain_name_the_options(tmp_path, capsys):
 def test_a_tests_title_lacks_the_settings_that_steer_its_cluster(tmp_path):
     options = {"system": "etcd", "nodes": 3, "client_hosts": 1, "seed": 1, "rules": (), "store": tmp_path}
     given = {"steered": True, "serializable": True, "server_flags": ["--max-wals=7"]}
-    folder = prepare_cluster(options | given, "title").folder
+    folder = create_run(options | given, "title").folder
     assert "election_ms" in folder.config["options"]
     assert read_system(folder.path).endswith(" (serializable=true, --max-wals=7)")

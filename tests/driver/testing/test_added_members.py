@@ -58,5 +58,5 @@ def test_the_last_voter_is_read_and_compared_and_loses_no_write(cluster, clients
         cluster.client("n3").write("k0", -1)
 
     history.assert_stores_equal()
-    assert list(cluster.final_reads.by_node) == ["n3"]
+    assert list(cluster.run.facts.final_reads.by_node) == ["n3"]
     assert list(store_words(cluster.inner.folder)) == ["n3"]

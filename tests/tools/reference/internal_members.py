@@ -10,7 +10,7 @@ INTERNAL_MEMBERS = {
     "FaultOption": "value check",
     "Receipt": "to_json met_nothing",
     "Target": """
-        __init__ create star inspect_restored codecs monitor_pid why_monitor_died check_alive show_rule_output
+        __init__ inspect_restored codecs monitor_pid why_monitor_died check_alive show_rule_output
         start_guard describe_hindrance lift_user_rules restore_user_rules begin_clock acts start_requested revive
         find_removal_ns deaths take_deaths list_exits restarted spawn list_voters
         is_undisturbed read_counters has_left list_reported_roles start_limit_s

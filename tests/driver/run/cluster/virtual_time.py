@@ -2,7 +2,7 @@
 
 import time
 
-from raftmon.driver.run import final_reads, runner
+from raftmon.driver.run import final_reads, run, runner
 from raftmon.driver.run.cluster import acts, disk_space, file_watch, health, joining, lifecycle
 from raftmon.setup.util import waiting
 
@@ -20,7 +20,7 @@ class VirtualTime:
     def __init__(self, monkeypatch):
         self.elapsed_s = 0.0
         self._start_s = int(time.monotonic())
-        for module in (disk_space, file_watch, acts, final_reads, health, joining, lifecycle, runner, waiting):
+        for module in (disk_space, file_watch, acts, final_reads, health, joining, lifecycle, run, runner, waiting):
             monkeypatch.setattr(module, "time", self)
 
     def monotonic(self):

@@ -4,6 +4,7 @@ import threading
 from random import Random
 
 from raftmon.driver.run.faults.injector import FaultInjector
+from raftmon.driver.run.run import Run
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.cluster_fixture import TestCluster
@@ -11,7 +12,7 @@ from raftmon.driver.testing.cluster_fixture import TestCluster
 
 def test_each_cut_has_its_own_period(simulation):
     inner = simulation.start()
-    cluster = TestCluster(inner)
+    cluster = TestCluster(Run(inner))
     cluster.isolate("n1")
     with cluster.cut("n2", "n3", "reject"):
         pass

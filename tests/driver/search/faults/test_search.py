@@ -219,7 +219,7 @@ def test_a_cluster_that_cannot_start_ends_the_search_and_keeps_its_folder(
     search, _, _ = explorer(tmp_path)
     with pytest.raises(RaftmonError, match="n1 did not start"):
         explore(search, 12)
-    assert list(tmp_path.glob("warm-memory/*/config.json"))
+    assert list(tmp_path.glob("warm-memory/*"))
 
 
 def test_python_has_the_defaults_of_the_command() -> None:
@@ -230,18 +230,15 @@ def test_python_has_the_defaults_of_the_command() -> None:
 @pytest.fixture
 def late_clients(monkeypatch, tmp_path: Path) -> MagicMock:
     """Let an executor whose clients time out run the first trial. Return its cluster, whose nodes serve."""
-    fleet = MagicMock()
-    fleet.wait_connected.side_effect = RaftmonError("client host c1 was not connected within 25 s")
-    monkeypatch.setattr(executor, "ClientFleet", lambda *_: fleet)
-    monkeypatch.setattr(executor, "await_recovery", lambda _cluster, facts, *_: setattr(facts, "health_after", True))
-    monkeypatch.setattr(executor, "record_declarations", lambda _adapter: {"survives": []})
     for name in ("new_violations", "open_messages", "mark"):
         monkeypatch.setattr(executor, name, MagicMock())
 
-    cluster = MagicMock(restore_count=0)
+    run = MagicMock(folder=RunFolder(tmp_path), facts=MagicMock(health_after=True, not_serving={}))
+    run.create_trial().connect.side_effect = RaftmonError("client host c1 was not connected within 25 s")
+    cluster = run.cluster
     cluster.lives.list_exits.return_value = []
     cluster.why_monitor_died.return_value = None
-    first_executor = executor.FaultExecutor(cluster, MagicMock(config=RunConfig(system="memory")), tmp_path)
+    first_executor = executor.FaultExecutor(run, MagicMock(config=RunConfig(system="memory")))
     execute_others = Cluster.execute
 
     def execute(self: Cluster, case: FaultCase | None, say: object) -> FaultTrialResult:
@@ -258,7 +255,7 @@ def test_clients_that_time_out_on_a_serving_cluster_are_no_finding(explorer, lat
     result = explore(search, 3)
     assert (result.incidents, result.exit_status, result.trials) == ([], 0, 3)
     assert "skipped" in said[0]
-    assert not list(tmp_path.glob("warm-memory/*/config.json"))
+    assert not list(tmp_path.glob("warm-memory/*"))
 
 
 def test_a_dead_node_that_keeps_clients_from_connecting_is_reported(explorer, late_clients, tmp_path: Path) -> None:

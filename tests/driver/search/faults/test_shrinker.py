@@ -1,11 +1,10 @@
 """A whole shrink with runs whose outcome is known: what is left, what the file does, what is said where it fails."""
 
-import contextlib
 import functools
 import sys
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -152,10 +151,8 @@ def test_a_scenario_of_a_users_files_plays_from_any_folder(tmp_path: Path, monke
     assert (scenario.client_hosts, scenario.start_timeout_s) == (2, 90.0)
     assert loaded.server(loaded.affected) is None, "its adapter is given no option 'server'"
     played = []
-    monkeypatch.setattr(stages.FaultWorkers, "run_schedule", lambda _cluster, faults, *_: played.append(faults) or [])
-    clients = SimpleNamespace(working=lambda *_, **_options: contextlib.nullcontext())
-    stage = SimpleNamespace(scenario=scenario, inner=None, clients=clients, _seed="1", _scenario_folder=loaded.folder)
-    stage.cluster = SimpleNamespace(activity=SimpleNamespace(faults=[]))
+    monkeypatch.setattr(stages, "plan_schedule", lambda faults, *_: played.append(faults))
+    stage = MagicMock(scenario=scenario, _run=MagicMock(), _scenario_folder=loaded.folder)
     stage.work_under = functools.partial(stages.Stage.work_under, stage)
     stage.broken = lambda *_checkers: None
     loaded.play(stage)
