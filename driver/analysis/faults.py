@@ -12,9 +12,9 @@ from raftmon.driver.checkers.availability.rule_windows import describe_rules, de
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.rule_owners import is_fault_rule, is_user_rule
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.stored_counters import Counters, RuleHitsRow
 from raftmon.setup.errors import InputError
 from raftmon.setup.util import events
@@ -123,7 +123,9 @@ def read_faults(folder: RunFolder, offset_ns: int = 0) -> list[ActedFault]:
         return period._replace(start_ns=period.start_ns + offset_ns, stop_ns=stop_ns)
 
     faults = (
-        each for each in list_faults(folder.results(), folder.read_log(), Recording(folder).counters) if each.has_acted
+        each
+        for each in list_faults(Recording(folder).results, folder.read_log(), Recording(folder).counters)
+        if each.has_acted
     )
     return [
         shift(each)._replace(cuts=tuple(map(shift, each.cuts)), in_force=tuple(map(shift, each.periods)))
@@ -131,9 +133,9 @@ def read_faults(folder: RunFolder, offset_ns: int = 0) -> list[ActedFault]:
     ]
 
 
-def list_faults(results: StoredResults, log: RunLog, counters: Counters) -> list[ActedFault]:
+def list_faults(results: RunFacts, log: RunLog, counters: Counters) -> list[ActedFault]:
     """Return all that acted, each from its first act on, in the order of time. A live run may lack ``results``."""
-    rows: list[Mapping[str, Any]] = [row for row in results.get("faults") or () if in_force_ns(row) is not None]
+    rows: list[Mapping[str, Any]] = [row for row in results.faults if in_force_ns(row) is not None]
     known = {row["name"] for row in rows}
     for each in log.faults:
         if each.started.fault not in known:

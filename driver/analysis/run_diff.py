@@ -11,7 +11,7 @@ from typing import Any
 from raftmon.driver.analysis.account.reading import require_raft
 from raftmon.driver.analysis.account.record import RaftAccount
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.stored_results import StoredResults
+from raftmon.driver.storage.results import Results
 from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.setup.errors import RaftmonError
 
@@ -27,12 +27,12 @@ def differences(before: Recording, after: Recording) -> list[str]:
 
 
 def _compare_verdicts(before: Recording, after: Recording) -> Iterator[str]:
-    old = before.folder.results()
-    new = after.folder.results()
-    if old.get("valid") != new.get("valid"):
-        yield f"the verdict: {new.get('valid')}, it was {old.get('valid')}"
-    old_verdicts = {name: row["valid"] for name, row in old.get("checkers", {}).items()}
-    new_verdicts = {name: row["valid"] for name, row in new.get("checkers", {}).items()}
+    old = before.results
+    new = after.results
+    if old.valid != new.valid:
+        yield f"the verdict: {new.valid}, it was {old.valid}"
+    old_verdicts = {name: row.valid for name, row in old.checkers.items()}
+    new_verdicts = {name: row.valid for name, row in new.checkers.items()}
     for name in sorted({*old_verdicts, *new_verdicts}):
         was, now = old_verdicts.get(name), new_verdicts.get(name)
         if was != now:
@@ -41,8 +41,8 @@ def _compare_verdicts(before: Recording, after: Recording) -> Iterator[str]:
 
 def _compare_faults(before: Recording, after: Recording) -> Iterator[str]:
     """Yield how the faults of two runs differ in their effects, their start times and their number."""
-    old = _injected_faults(before.folder.results())
-    new = _injected_faults(after.folder.results())
+    old = _injected_faults(before.results)
+    new = _injected_faults(after.results)
     for number, ((old_effect, old_s), (new_effect, new_s)) in enumerate(zip(old, new, strict=False), 1):
         if old_effect != new_effect:
             yield f"fault {number}: {new_effect}, it was {old_effect}"
@@ -52,12 +52,12 @@ def _compare_faults(before: Recording, after: Recording) -> Iterator[str]:
         yield f"{len(new)} faults took place, there were {len(old)}"
 
 
-def _injected_faults(results: StoredResults) -> list[tuple[str, float]]:
+def _injected_faults(results: Results) -> list[tuple[str, float]]:
     """Return (effect, start in seconds) of each fault that took place."""
-    began_ns = results.get("began_ns") or 0
+    began_ns = results.began_ns or 0
     return [
         (effect, (start_ns - began_ns) / 1e9)
-        for row in results.get("faults") or []
+        for row in results.faults
         if (effect := row.get("did")) and (start_ns := row.get("start_ns"))
     ]
 

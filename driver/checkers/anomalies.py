@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from raftmon.driver.storage.stored_results import CheckerRow
+from raftmon.driver.storage.results import CheckerRow
 
 
 def find_offender(counterexample: Mapping[str, Any]) -> Mapping[str, Any] | None:
@@ -20,7 +20,7 @@ def find_repeats(rows: Mapping[str, CheckerRow]) -> dict[str, str]:
     repeats = {}
     originals: list[str] = []
     for name, row in rows.items():
-        if row["valid"] != "invalid":
+        if row.valid != "invalid":
             continue
         original = next((other for other in originals if _repeats(row, rows[other])), None)
         if original is None:
@@ -38,14 +38,14 @@ def count_cases(details: Mapping[str, Any]) -> int:
 
 def _repeats(row: CheckerRow, earlier: CheckerRow) -> bool:
     """Whether a result has one kind of anomaly, and that is the earlier one's kind or has the same offender."""
-    counterexample = earlier.get("counterexample") or {}
+    counterexample = earlier.counterexample or {}
     offender = find_offender(counterexample)
-    kinds = row["details"].get("anomalies")
+    kinds = row.details.get("anomalies")
     kinds = list(kinds) if isinstance(kinds, Mapping) else []
     if offender is None or offender.get("index") is None or len(kinds) > 1:
         return False
     if kinds == [counterexample.get("anomaly")]:
         return True
 
-    own_offender = find_offender(row.get("counterexample") or {})
+    own_offender = find_offender(row.counterexample or {})
     return own_offender is not None and own_offender.get("index") == offender["index"]

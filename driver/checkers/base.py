@@ -7,17 +7,20 @@ says, and does not change the history. ``runner.py`` turns its exceptions into *
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
+import msgspec
+from msgspec import structs
+
 from raftmon.driver.checkers.advice import SAID, Advice
 from raftmon.driver.histories.operation import NamedProcess, Operation
+from raftmon.driver.storage.results import CheckerRow
 from raftmon.driver.storage.valid import Valid as Valid
 
 if TYPE_CHECKING:  # it imports numpy, which a run does not need while its clients work
     from raftmon.driver.histories.history import History
-    from raftmon.driver.storage.stored_results import CheckerRow
 
 ASSUMPTIONS_NAME = "assumptions"
 """The checker whose *unknown* overrides every *invalid*, unless findings stand (see ``assumptions.py``)."""
@@ -129,16 +132,25 @@ class Result:
         self.names_verdict = True
 
     @classmethod
-    def from_json(cls, row: CheckerRow) -> Result:
-        """Return a stored result, without its counterexample. Raises TypeError if it has no known verdict."""
-        advice = [kind for kind in Advice if kind in row["advice"]]
-        result = cls(_to_verdict(row["valid"]), row["checker"], "", row["details"], advice=advice)
-        result.text, result.remedy, result.extent = row["text"], row["remedy"], row["extent"]
+    def from_row(cls, row: CheckerRow) -> Result:
+        """Return a stored result, without its counterexample."""
+        advice = [kind for kind in Advice if kind in row.advice]
+        result = cls(row.valid, row.checker, "", row.details, advice=advice)
+        result.text, result.remedy, result.extent = row.text, row.remedy, row.extent
         result.names_verdict = True
         return result
 
-    def as_json(self) -> CheckerRow:
-        """Return a dict of JSON values for results.json and ``--json``. Operations are dicts with their indexes."""
+    @classmethod
+    def from_json(cls, row: Mapping[str, Any]) -> Result:
+        """Return the result of ``as_json``, without its counterexample. Raises TypeError if it has no known verdict."""
+        return cls.from_row(msgspec.convert({**row, "valid": _to_verdict(row["valid"])}, CheckerRow))
+
+    def as_json(self) -> dict[str, Any]:
+        """Return a dict of JSON values for ``--json``. Operations are dicts with their indexes."""
+        return structs.asdict(self.to_row()) | {"valid": self.valid.value}
+
+    def to_row(self) -> CheckerRow:
+        """Return the record for results.json."""
         counterexample = self.counterexample
         example = None
         if counterexample is not None:
@@ -148,18 +160,18 @@ class Result:
             if (offender := getattr(counterexample, "offender", None)) is not None:
                 example["offender"] = offender.index
 
-        return {
-            "valid": self.valid.value,
-            "checker": self.checker,
-            "sentence": self.sentence,
-            "text": self.text,
-            "remedy": self.remedy,
-            "extent": self.extent,
-            "seconds": round(self.seconds, 6),
-            "details": self.details,
-            "advice": [kind.value for kind in self.advice],
-            "counterexample": example,
-        }
+        return CheckerRow(
+            valid=self.valid,
+            checker=self.checker,
+            sentence=self.sentence,
+            text=self.text,
+            remedy=self.remedy,
+            extent=self.extent,
+            seconds=round(self.seconds, 6),
+            details=self.details,
+            advice=[kind.value for kind in self.advice],
+            counterexample=example,
+        )
 
 
 def _get_sentence(result: Result) -> str:

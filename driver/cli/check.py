@@ -42,10 +42,10 @@ from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.field_overrides import BESIDE
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
-from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.storage.output_kinds import PAGE, refuse_source
 from raftmon.driver.storage.private_data import has_private_history
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results_writer import format_results
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.driver.storage.system_title import format_system_title
 from raftmon.driver.wrapping import print_diagram
@@ -182,11 +182,11 @@ def _check_recording(path: Path, arguments: argparse.Namespace) -> int:
 
     results = judge_recording(RunFolder(path))
     if arguments.json:
-        print(_format_json({"file": str(path), **results.to_json()}))
+        print(_format_json({"file": str(path), **format_results(results)}))
     else:
         print(f"{path}: a recording of raftmon monitor")
         warnings = [f"warning: {warning}" for warning in results.warnings]
-        conclusions = format_conclusions(list_conclusions(upgrade_results(results.to_json())))
+        conclusions = format_conclusions(list_conclusions(results))
         print(
             "\n".join([*results.interventions, *(results.sentences if arguments.verbose else conclusions), *warnings])
         )

@@ -24,10 +24,10 @@ from raftmon.setup.process.python_child import module_command
 from raftmon.setup.process.sandbox import inside
 
 if TYPE_CHECKING:
-    from raftmon.driver.analysis.results.results import Results
     from raftmon.driver.run.plan import RunPlan
     from raftmon.driver.run.run import Run
     from raftmon.driver.run.runner import Drive
+    from raftmon.driver.storage.results import Results
 LOG_WIDTH = 120
 """Columns of the output where it goes to a file or a pipe."""
 _DRIVER_THREADS = 4

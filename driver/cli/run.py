@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import orjson
+from msgspec import structs
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.ignored_options import describe_ignored_options
@@ -25,6 +26,7 @@ from raftmon.driver.cli.run_options import (
     read_program_options,
 )
 from raftmon.driver.run.plan import make_plan
+from raftmon.driver.storage.results_writer import format_results
 from raftmon.driver.storage.run_folder import find_run
 from raftmon.setup.process.sandbox import inside
 
@@ -65,9 +67,9 @@ def main(arguments: argparse.Namespace) -> int:
             print(f"raftmon run: warning: {warning}", file=sys.stderr)
 
     folder, results, console = carry_out(config, arguments.store, drive, quiet=arguments.json, serve=arguments.serve)
-    results = replace(results, warnings=[*ignored, *results.warnings])
+    results = structs.replace(results, warnings=[*ignored, *results.warnings])
     if arguments.json:
-        output = {"path": str(folder.path), **results.to_json()}
+        output = {"path": str(folder.path), **format_results(results)}
         sys.stdout.write(orjson.dumps(output, default=str).decode() + "\n")
     else:
         from raftmon.driver.analysis.results.summary import box

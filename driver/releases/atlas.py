@@ -19,7 +19,8 @@ from raftmon.driver.releases.bisect import ScenarioAnswers
 from raftmon.driver.releases.tables import BAD, GOOD, OPEN, AtlasCell, AtlasRow, AtlasTable, in_order
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, by_any_name
 from raftmon.driver.scenarios.runner import to_reproduce
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import Results
 from raftmon.driver.trials.campaign import Workers, workers
 from raftmon.driver.trials.matrix import Matrix, asked_system
 from raftmon.driver.trials.single_run import find_median_outage
@@ -159,13 +160,12 @@ def _make_fault_cell(
     worst = next((verdict for verdict in ("invalid", "unknown", "error") if verdict in verdicts), "valid")
     worst_run = runs[verdicts.index(worst)]
 
-    results = RunFolder(Path(worst_run["path"])).results() if worst_run["path"] else None
-    checkers: Mapping[str, Any] = results.get("checkers", {}) if results else {}
-    availability = (checkers.get("availability") or {}).get("details") or {}
+    results = Recording.open(Path(worst_run["path"])).results if worst_run["path"] else Results()
+    availability = results.details("availability")
     sentences = filter(None, (worst_run["sentence"], availability.get("sentence")))
     why = " ".join(sentence.removesuffix(".") + "." for sentence in sentences)
 
-    facts = list(_summarize_run(checkers, availability))
+    facts = list(_summarize_run(results.checkers, availability))
     outage_ms, at_least = find_median_outage(runs)
     if outage_ms:
         facts.append("silent " + qualify(f"{outage_ms / 1000:.1f} s", at_least=at_least))

@@ -259,8 +259,8 @@ def _outages_ms(rows: Sequence[RunRow], *, longest: bool = False) -> list[float]
 
 def _violations(row: RunRow) -> dict[str, str]:
     """Return the sentence of each checker that found a run invalid, by the checker's name."""
-    checkers = (row.results or {}).get("checkers") or {}
-    return {name: result["sentence"] for name, result in checkers.items() if result["valid"] == "invalid"}
+    checkers = row.results.checkers
+    return {name: result.sentence for name, result in checkers.items() if result.valid == "invalid"}
 
 
 def _count_violations(rows: Sequence[RunRow]) -> Counter[str]:

@@ -187,7 +187,7 @@ def judge_stage(row: RunRow) -> tuple[UpgradeVerdict, str]:
     if row.verdict == "invalid":
         return UpgradeVerdict.UNSAFE, row.sentence or ""
 
-    faults = (row.results or {}).get("faults") or []
+    faults = row.results.faults
     for fault in faults:
         is_maintenance = fault["name"].startswith(_MAINTENANCE_FAULTS)
         if not is_maintenance and not fault["name"].startswith(("upgrade", "rolling-")):
@@ -196,7 +196,7 @@ def judge_stage(row: RunRow) -> tuple[UpgradeVerdict, str]:
         # A receipt says whether the fault's effect was seen on the servers.
         receipt = fault.get("receipt") or {}
         if receipt.get("verdict") == "mismatch" and not is_maintenance:
-            deaths = (row.results or {}).get("deaths") or []
+            deaths = row.results.deaths
             return UpgradeVerdict.UNSAFE, "; ".join(
                 [f"{fault['name']}: {receipt['sentence']}", *(death[:_MAX_DEATH_CHARACTERS] for death in deaths)]
             )

@@ -20,8 +20,8 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.writers import write_history
 from raftmon.driver.storage.config import update_config, update_settings
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import ConnectionWaitRow
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.storage.stored_results import ConnectionWaitRow
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.tcp_table import read_segment
 from raftmon.setup.errors import RaftmonError

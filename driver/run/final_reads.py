@@ -24,7 +24,6 @@ import orjson
 from raftmon.adapters.base import Client, Definite, open_client
 from raftmon.adapters.capabilities import Hash, Inspect, capability
 from raftmon.adapters.hooks import hooks as adapter_hooks
-from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.stores_agree import differing_keys
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import LAST_READS, Outcome
@@ -34,6 +33,7 @@ from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.progress import progress_line
 from raftmon.driver.storage.private_data import BACKUP_KEY, collect_own_texts, has_user_backup
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import NO_FINAL_READS, FinalReads
 from raftmon.driver.storage.run_folder import STORES, RunFolder
 from raftmon.driver.workloads.base import Call, Workload, hooks
 from raftmon.setup.errors import RaftmonError
@@ -76,7 +76,7 @@ def read_back(
     history = (folder or cluster.folder).history
     nodes = cluster.list_voters()
     if not nodes or not (calls := list(enumerate(list_final_calls(workload, history)))):
-        return FinalReads()
+        return NO_FINAL_READS
 
     is_shuffled = len(calls) > _MOST_CALLS_IN_ORDER
     if is_shuffled:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from raftmon.driver.storage.client_counts import FleetStats
 
 WORKING = "working"
 STOPPING = "taking the cluster down"
@@ -34,7 +34,7 @@ class Progress:
     def began(self, begin_ns: int) -> None:
         """Count seconds from this time (CLOCK_MONOTONIC)."""
 
-    def work(self, done_s: float, whole_s: float, stats: dict[str, Any]) -> None:
+    def work(self, done_s: float, whole_s: float, stats: FleetStats) -> None:
         """Show how far the clients are."""
 
 

@@ -21,7 +21,6 @@ The verdict is made from these records alone, so it can be made again at any tim
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from random import Random
@@ -29,7 +28,6 @@ from types import TracebackType
 from typing import Any, Self
 
 from raftmon.adapters.capabilities import Leader
-from raftmon.driver.analysis.results.results import LeaderAt, Results, RunFacts
 from raftmon.driver.run import final_reads
 from raftmon.driver.run.clients.fleet import ClientFleet
 from raftmon.driver.run.cluster import health
@@ -46,7 +44,9 @@ from raftmon.driver.run.progress import STOPPING, STOPPING_AND_DECODING, WORKING
 from raftmon.driver.run.spec import ClusterSpec, LoadSpec
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import FACTS, FACTS_FORMAT, STORES, RunFolder
+from raftmon.driver.storage.results import LeaderAt, Results, RunFacts
+from raftmon.driver.storage.results_writer import save_facts
+from raftmon.driver.storage.run_folder import STORES, RunFolder
 from raftmon.driver.workloads.registry import workload
 from raftmon.setup.util import events
 from raftmon.setup.util.eventlog import open_event_log
@@ -211,11 +211,11 @@ class Run:
             yield fleet
             if load.duration_s is None:
                 fleet.stop()
-            self.facts.clients = dataclasses.asdict(fleet.join())
+            self.facts.clients = fleet.join()
         except BaseException as error:
             # Killed clients would leave their last writes out of the history, and reads of them would be anomalies.
             if not isinstance(error, KeyboardInterrupt) or get_interruption().is_deferred:
-                self.facts.clients = dataclasses.asdict(fleet.end_within(load.op_timeout_s + _FLUSH_S))
+                self.facts.clients = fleet.end_within(load.op_timeout_s + _FLUSH_S)
             raise
         finally:
             self._close_clients()
@@ -358,7 +358,7 @@ class Run:
 
     def save_facts(self) -> None:
         """Save the facts, so that ``raftmon check`` can judge the run whatever happens from now on."""
-        self.folder.save(FACTS, {"format": FACTS_FORMAT, **self.collect_facts().to_json()})
+        save_facts(self.folder, self.collect_facts())
 
     def verdict(self) -> Results:
         """Return the results of all checks on what was recorded. Raises InputError if that cannot be read."""

@@ -14,6 +14,7 @@ from rich.text import Text
 from raftmon.driver.escaping import neutral
 from raftmon.driver.quantities import count_outcomes
 from raftmon.driver.run.progress import PHASES, WORKING, Progress, progress_line
+from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.wrapping import ERASE_ROW, has_progress_row, wrap_text
 
 FIRST_S = 5.0
@@ -94,9 +95,9 @@ class RunScreen(Progress):
         """Let later lines count seconds from this CLOCK_MONOTONIC time, the clients' first operation."""
         self._began_ns = begin_ns
 
-    def work(self, done_s: float, whole_s: float, stats: dict[str, Any]) -> None:
+    def work(self, done_s: float, whole_s: float, stats: FleetStats) -> None:
         """Advance the bar. In a log file or on a dumb terminal, print a line for every tenth of the work."""
-        counts = count_outcomes(*(stats.get(name, 0) for name in ("ok", "fail", "info", "conflicts")))
+        counts = count_outcomes(stats.ok, stats.fail, stats.info, stats.conflicts)
         if not self._can_redraw:
             if done_s >= self._next_line_s:
                 self._print_line(f"{done_s:5.1f} of {whole_s:g} s  {counts}")

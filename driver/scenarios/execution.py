@@ -7,6 +7,8 @@ import time
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from raftmon.adapters.registry import with_servers
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
 from raftmon.driver.analysis.verdict.judge import explain_run
@@ -18,8 +20,9 @@ from raftmon.driver.scenarios.scenario import CouldNotSetUp
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
-from raftmon.driver.storage.stored_results import ExplanationRow
+from raftmon.driver.storage.results import Explanation, Results, ScenarioRow
+from raftmon.driver.storage.results_writer import save_results
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.reading import open_if_readable
 from raftmon.setup.binaries.servers import ServerMissing
 from raftmon.setup.errors import InputError, RaftmonError
@@ -148,22 +151,17 @@ class ScenarioExecution:
 
     def conclude(self, folder: RunFolder, result: AttemptResult) -> None:
         """Add the explanations of a reproduced bug to ``result``, save ``results.json``, and clean up the folder."""
-        explanations: list[ExplanationRow] = []
+        explanations: list[Explanation] = []
         if result["outcome"] == AttemptOutcome.SHOWN:
             with contextlib.suppress(RaftmonError):  # its anomalies may be neither in the history nor on the wire
-                explanations = [explanation.to_json() for explanation in explain_run(folder)]
-        result["blame"] = [explanation["blame"] for explanation in explanations]
+                explanations = explain_run(folder)
+        result["blame"] = [explanation.blame for explanation in explanations]
         with open_if_readable(folder.path) as wire:
             result["forged"] = [sentence for (sentence,) in wire.execute(_FORGED)] if wire else []
         result["ended_s"] = time.time()
 
-        summary = {
-            "name": self.scenario.name,
-            "title": self.scenario.title,
-            "needs": self.scenario.needs,
-            "sources": list(self.scenario.sources),
-            **result,
-        }
-        folder.save(RESULTS, {"valid": "unknown", "scenario": summary, "explanations": explanations})
+        scenario = self.scenario
+        about = {"name": scenario.name, "title": scenario.title, "needs": scenario.needs, "sources": scenario.sources}
+        save_results(folder, Results(scenario=msgspec.convert(about | result, ScenarioRow), explanations=explanations))
         # Remove the nodes' data unless it is evidence. Three nodes of etcd leave 370 MB, most of it zeros.
         tidy(folder, valid=result["outcome"] == AttemptOutcome.NOT_SHOWN, keep=False)

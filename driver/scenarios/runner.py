@@ -12,11 +12,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, cast
 
+import msgspec
+
 from raftmon.adapters.registry import with_servers
 from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, LoadedScenario, by_any_name
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentSettings
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.storage.older_runs.config import read_peers
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, list_runs
 from raftmon.driver.trials.repeats import Policy, Repeats
 from raftmon.driver.trials.scheduling import side_by_side
@@ -239,13 +242,13 @@ def _read_attempts(store: Path) -> Iterator[tuple[dict[str, Any], AttemptResult]
     """Yield the configuration and the result of every attempt in a store, oldest first, with present scenario names."""
     known = by_any_name()
     for folder in list_runs(store):
-        attempt = folder.results().get("scenario")
+        attempt = Recording(folder).results.scenario
         if attempt is not None:
             config = folder.load(CONFIG) or {}
             # The scenario may have been renamed since the attempt was stored.
             name = str(config.get("scenario"))
             present_name = known[name].scenario.name if name in known else name
-            yield {**config, "scenario": present_name}, cast(AttemptResult, attempt)
+            yield {**config, "scenario": present_name}, cast(AttemptResult, msgspec.to_builtins(attempt))
 
 
 def _digest(reproductions: Reproductions) -> str:

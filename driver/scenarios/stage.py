@@ -14,7 +14,6 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members, Native
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.analysis.applications.verdict import check_applications
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import outages
 from raftmon.driver.analysis.verdict.experiment import describe_failure, describe_unmet_fault
 from raftmon.driver.analysis.verdict.final_reads import ABOUT_NODES
@@ -36,6 +35,7 @@ from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import LoadSpec
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.testing.clients_fixture import TestClients
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.judging import complete_facts

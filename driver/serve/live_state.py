@@ -24,6 +24,7 @@ from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.serve.live_rules import LiveRule, read_rules
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.stored_counters import Counters, RuleOwner, parse_counters
@@ -98,7 +99,7 @@ def find_stage(recording: Recording) -> RunStage:
         return RunStage.WORKING if has_workload else RunStage.STARTING
     if not (folder.path / RESULTS).exists():
         return RunStage.CHECKING
-    is_writing_report = has_workload and not log.select(RunEnded) and not folder.results().get("error")
+    is_writing_report = has_workload and not log.select(RunEnded) and not Recording(folder).results.error
     return RunStage.CHECKING if is_writing_report else RunStage.OVER
 
 
@@ -141,7 +142,7 @@ def read_cluster(recording: Recording) -> bytes:
     names = [name for name in names if name not in plan.get("client_hosts", ())] or list(decoded)
     nodes = [_view_node(name, decoded.get(name), log) for name in names]
     with contextlib.suppress(RaftmonError, sqlite3.Error):
-        _add_absences(nodes, recording, list_faults({}, log, stats), is_decoded=bool(decoded))
+        _add_absences(nodes, recording, list_faults(RunFacts(), log, stats), is_decoded=bool(decoded))
     cluster = {
         "stage": stage,
         "at_s": at_s,

@@ -264,17 +264,17 @@ def _read_outcome(path: Path, _modified_ns: int) -> _Outcome:
     if folder.outward_link is not None:
         return _Outcome()
 
-    results = folder.results()
+    results = Recording(folder).results
     reason = ""
-    if scenario := results.get("scenario"):
-        reason = scenario.get("sentence") or ""
-    elif results.get("valid") != Valid.YES:
+    if scenario := results.scenario:
+        reason = scenario.sentence or ""
+    elif results.valid != Valid.YES:
         problems = (line for line in list_conclusions(results) if line.verdict in (Valid.NO, Valid.UNKNOWN))
         reason = next((f"{line.label}: {line.text}" for line in problems), "")
 
     rules = (f"rule {name}" if text == name else text for name, text in name_rules(Recording(folder)).items())
-    began_ns, ended_ns = results.get("began_ns"), results.get("ended_ns")
+    began_ns, ended_ns = results.began_ns, results.ended_ns
     worked_s = math.ceil((ended_ns - began_ns) / 1e9) if began_ns and ended_ns else math.inf
     name_fault = make_fault_namer(Recording(folder).config)
-    faults = dict.fromkeys(name_fault(fault["name"]) for fault in results.get("faults", ()))
+    faults = dict.fromkeys(name_fault(fault["name"]) for fault in results.faults)
     return _Outcome(reason, list(dict.fromkeys(rules)), worked_s, list(faults))

@@ -28,7 +28,7 @@ def find_began_ns(recording: Recording) -> int | None:
     """Return when the clients began, or when an attached monitor did. None if neither has."""
     if recording.is_attached and recording.monitor_config.monotonic_ns:
         return recording.monitor_config.monotonic_ns
-    if (recorded_ns := recording.folder.results().get("began_ns")) is not None:
+    if (recorded_ns := recording.results.began_ns) is not None:
         return recorded_ns
     if starts := recording.log.select(WorkloadBegan):
         return starts[0].begin_ns
@@ -54,8 +54,8 @@ def find_zero(recording: Recording) -> Zero:
 def _name_beginning(recording: Recording) -> str:
     if recording.is_attached:
         return "the monitor's start"
-    results = recording.folder.results()
-    if "test" in results and not results.get("operations") and "began_ns" in results:
+    results = recording.results
+    if results.test and not results.operations and results.began_ns is not None:
         return "the test's start"
     return "the clients' first operation"
 

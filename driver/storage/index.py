@@ -9,8 +9,8 @@ from typing import Any
 
 from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import Results, ScenarioRow
 from raftmon.driver.storage.run_folder import LIVE, RESULTS, RunFolder, list_runs
-from raftmon.driver.storage.stored_results import ScenarioRow, StoredResults
 from raftmon.monitor.raft.database.where import NameCheck, parse_where
 from raftmon.setup.binaries.servers import spec_of
 from raftmon.setup.errors import InputError
@@ -148,7 +148,6 @@ def _read_row(run: RunFolder) -> dict[str, Any]:
         verdict = _NEWER
         notify_once(str(error))
 
-    results = StoredResults() if (run.path / RESULTS).is_symlink() else run.results()
     values = {
         "system": settings.system or None,
         "workload": settings.workload if settings.system else None,
@@ -160,11 +159,19 @@ def _read_row(run: RunFolder) -> dict[str, Any]:
         "path": str(run.path),
         "name": run.path.parent.name,
         "time": run.path.name,
-        "verdict": verdict or ("live" if run.is_live else verdict_of(results)),
+        "verdict": verdict or _read_verdict(run),
         "size_mb": round(run.size_bytes / 1e6, 1),
     }
     kinds = {"text": str, "number": int | float}
     return {name: values[name] if isinstance(values[name], kinds[kind]) else None for name, kind in _TYPES.items()}
+
+
+def _read_verdict(run: RunFolder) -> str:
+    if run.is_live:
+        return "live"
+    recording = Recording(run)
+    has_results = not (run.path / RESULTS).is_symlink() and recording.has_results
+    return verdict_of(recording.results) if has_results else "none"
 
 
 LIKE = {"shown": "invalid", "not shown": "valid", "not set up": "unknown"}
@@ -173,14 +180,14 @@ LIKE = {"shown": "invalid", "not shown": "valid", "not set up": "unknown"}
 
 def attempt_words(scenario: ScenarioRow) -> list[str]:
     """Return the result of an attempt at a scenario (``scenario`` of results.json) in sentences."""
-    sentences = [scenario.get("title"), f"{scenario.get('outcome')}: {scenario.get('sentence') or 'nothing was seen'}"]
-    sentences += [f"needs: {scenario['needs']}"] if scenario.get("needs") else []
-    sentences += [f"forged: {message}" for message in scenario.get("forged") or ()]
-    sentences += [f"root cause: {cause}" for cause in dict.fromkeys(scenario.get("blame") or ())]
-    return [str(sentence) for sentence in sentences if sentence]
+    sentences = [scenario.title, f"{scenario.outcome}: {scenario.sentence or 'nothing was seen'}"]
+    sentences += [f"needs: {scenario.needs}"] if scenario.needs else []
+    sentences += [f"forged: {message}" for message in scenario.forged]
+    sentences += [f"root cause: {cause}" for cause in dict.fromkeys(scenario.blame)]
+    return [sentence for sentence in sentences if sentence]
 
 
-def verdict_of(results: StoredResults) -> str:
-    """Return the verdict of a run, as described at FIELDS."""
-    verdict = results["scenario"].get("outcome") if "scenario" in results else results.get("valid")
+def verdict_of(results: Results) -> str:
+    """Return the verdict of a run that has results, as described at FIELDS."""
+    verdict = results.scenario.outcome if results.scenario else results.valid.value
     return "not set up" if verdict == _NOT_SET_UP else verdict or "none"

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
+import warnings
 from collections.abc import Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
@@ -32,14 +33,14 @@ from raftmon.driver.storage.monitor_config import read_monitor_config
 from raftmon.driver.storage.older_runs.config import upgrade_config
 from raftmon.driver.storage.older_runs.counters import upgrade_counters
 from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults, upgrade_fault_row
-from raftmon.driver.storage.older_runs.results import upgrade_content
-from raftmon.driver.storage.results import Results
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.driver.storage.older_runs.results import upgrade_facts, upgrade_results
+from raftmon.driver.storage.results import Results, RunFacts
+from raftmon.driver.storage.run_folder import CONFIG, FACTS, FACTS_FORMAT, RESULTS, RunFolder
 from raftmon.monitor.config import MonitorConfig, names_by_address
 from raftmon.monitor.stored_counters import COUNTERS_FILE, Counters, parse_counters
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.format_versions import RUN_FORMAT
-from raftmon.setup.util.records import convert_intact_parts
+from raftmon.setup.util.format_versions import RUN_FORMAT, check_format
+from raftmon.setup.util.records import DamageWarning, convert_intact_parts
 from raftmon.setup.util.run_log import RunLog
 
 if TYPE_CHECKING:
@@ -105,16 +106,41 @@ class Recording:
     @cached_property
     def results(self) -> Results:
         """The content of ``results.json``. Unless the run ``has_results``, the record is empty and *unknown*."""
-        return convert_intact_parts(upgrade_content(self._results_content, lambda: self.history), Results, RESULTS)
+        content = upgrade_results(self.results_content, lambda: self.history)
+        return convert_intact_parts(content, Results, str(self.folder.path / RESULTS))
 
     @property
     def has_results(self) -> bool:
         """Whether the run has saved a verdict, or why it failed."""
-        return bool(self._results_content)
+        return bool(self.results_content)
 
     @cached_property
-    def _results_content(self) -> dict[str, Any]:
-        return self.folder.read(RESULTS)
+    def results_content(self) -> dict[str, Any]:
+        """``results.json`` as it is stored. Empty if it is missing, and with a warning if it cannot be read."""
+        path = self.folder.path / RESULTS
+        try:
+            return msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        except (FileNotFoundError, NotADirectoryError):
+            return {}
+        except (OSError, ValueError, RecursionError, msgspec.DecodeError) as error:
+            warnings.warn(f"raftmon left out {path}: {error}", DamageWarning, stacklevel=1)
+            return {}
+
+    @cached_property
+    def facts(self) -> RunFacts:
+        """What only the live run knew: ``facts.json`` while the run awaits its verdict, and then part of its results.
+
+        Raises InputError if that file is damaged. Without one of its parts, such as a crash, the verdict may be wrong.
+        """
+        path = self.folder.path / FACTS
+        if not path.exists():
+            return RunFacts(**self.results.list_facts())
+        try:
+            content = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+            check_format(path, content.get("format"), FACTS_FORMAT)
+            return msgspec.convert(upgrade_facts(content, lambda: self.history), RunFacts)
+        except (OSError, UnicodeError, msgspec.DecodeError) as error:
+            raise InputError(f"{path} is damaged: {error}") from error
 
     @cached_property
     def counters(self) -> Counters:

@@ -262,7 +262,7 @@ class Results(RunFacts, kw_only=True):
     longest_failover_ms: float | None = None
     leaders_at_once: list[OverlapRow] = []
     rule_windows: list[dict[str, Any]] = []  # rules that were active for a part of the run, as rows like ``faults``
-    monitor: Counters | None = None
+    monitor: Counters = field(default_factory=Counters)
 
     # What made the run.
     config: dict[str, Any] = {}

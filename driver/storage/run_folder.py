@@ -26,8 +26,6 @@ import orjson
 import psutil
 
 from raftmon.driver.storage.older_runs.events import upgrade_event
-from raftmon.driver.storage.older_runs.results import upgrade_results
-from raftmon.driver.storage.stored_results import StoredResults, TestRow
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.setup.errors import NO_ROOM, InputError, is_full
 from raftmon.setup.process.sandbox import enter, inside, is_private, own_to_caller
@@ -73,7 +71,7 @@ _NAME_BYTES = 255
 
 def is_own_file(name: str) -> bool:
     """Whether raftmon itself writes a file of this name into the top of a run's folder."""
-    name = name.removesuffix(".partial")
+    name = name.removesuffix(".partial").removesuffix(".new")
     is_mark = name in (MARK, REPLACEABLE, FINISH, _RESERVE)
     return is_mark or bool(_OWN_FILE.fullmatch(name) or _WORKING_FILE.fullmatch(name))
 
@@ -262,10 +260,13 @@ class RunFolder:
         path.mkdir(parents=True, exist_ok=True)
         return path
 
-    def save(self, name: str, value: Any) -> None:
-        """Write ``value`` as JSON, completely or not at all."""
+    def save(self, name: str, value: Any, *, may_replace: bool = True) -> None:
+        """Write ``value`` as JSON, completely or not at all. Unless it ``may_replace``, raises FileExistsError.
+
+        A write that may not replace has its own partial file, so a signal handler can make it during another write.
+        """
         target = self.path / name
-        partial = target.with_suffix(target.suffix + ".partial")
+        partial = self.path / (f"{name}.partial" if may_replace else f"{name}.new.partial")
         data = orjson.dumps(value, default=str, option=_JSON_OPTIONS) + b"\n"
 
         try:
@@ -275,24 +276,21 @@ class RunFolder:
             if error.errno not in NO_ROOM:
                 raise
             # The disk is full: free the space that ``reserve`` has set aside, and try again.
-            (self.path / _RESERVE).unlink(missing_ok=True)
+            self.release_reserve()
             partial.write_bytes(data)
 
-        partial.replace(target)
-        if name == RESULTS:
-            (self.path / _RESERVE).unlink(missing_ok=True)
-
-    def save_failure(self, results: dict[str, Any]) -> None:
-        """Write the results of a failed run, unless it has results, which another thread may be saving."""
-        with contextlib.suppress(OSError):  # also a disk that was full before the run began
-            (self.path / _RESERVE).unlink(missing_ok=True)
-            with (self.path / RESULTS).open("xb") as file:
-                file.write(orjson.dumps(results, default=str, option=_JSON_OPTIONS))
+        if may_replace:
+            partial.replace(target)
+            return
+        try:
+            target.hardlink_to(partial)  # unlike a rename, a link fails if the file exists
+        finally:
+            partial.unlink()
 
     @property
     def awaits_verdict(self) -> bool:
         """Whether the run has saved its facts, and has no results of checkers."""
-        return (self.path / FACTS).exists() and "checkers" not in self.read(RESULTS)
+        return (self.path / FACTS).exists() and not self.read(RESULTS).get("checkers")
 
     def save_config(self, plan: dict[str, Any]) -> None:
         """Write the ``config.json`` of a new run, with the version of raftmon that records it."""
@@ -301,6 +299,10 @@ class RunFolder:
     def reserve(self) -> None:
         """Reserve disk space for ``results.json``, in case that something else fills the disk."""
         (self.path / _RESERVE).write_bytes(bytes(_RESERVE_BYTES))
+
+    def release_reserve(self) -> None:
+        """Free the space of ``reserve``."""
+        (self.path / _RESERVE).unlink(missing_ok=True)
 
     @property
     def free_bytes(self) -> int:
@@ -322,10 +324,6 @@ class RunFolder:
         """Return the saved JSON object, or an empty one if there is none. Raises InputError as ``load`` does."""
         value = self.load(name)
         return value if isinstance(value, dict) else {}
-
-    def results(self) -> StoredResults:
-        """Return the content of ``results.json`` as today's records. Empty if the file is missing or incomplete."""
-        return upgrade_results(self.read(RESULTS))
 
     @property
     def config(self) -> dict[str, Any]:
@@ -434,11 +432,10 @@ def find_run(given: str | None, store: Path) -> RunFolder:
     return folder
 
 
-def _read_test(run: RunFolder) -> TestRow:
-    """Return the record of the run's test. Empty for other or unreadable runs."""
-    with contextlib.suppress(InputError):
-        return run.results().get("test", {})
-    return {}
+def _read_test(run: RunFolder, field: str) -> str:
+    """Return the title or the name of the run's test. Empty for other or unreadable runs."""
+    test = run.read(RESULTS).get("test")
+    return str(test.get(field, "")) if isinstance(test, dict) else ""
 
 
 def _match_runs(given: str, runs: Sequence[RunFolder]) -> list[RunFolder]:
@@ -451,8 +448,8 @@ def _match_runs(given: str, runs: Sequence[RunFolder]) -> list[RunFolder]:
     return (
         [run for run in runs if run.path.parent.name == given]
         or [run for run in runs if given in run.title]
-        or [run for run in runs if words and words == normalize(_read_test(run).get("title", ""))]
-        or [run for run in runs if words and words in normalize(_read_test(run).get("name", ""))]
+        or [run for run in runs if words and words == normalize(_read_test(run, "title"))]
+        or [run for run in runs if words and words in normalize(_read_test(run, "name"))]
     )
 
 

@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from raftmon.driver.storage.results import Results
+from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import RunFolder
 
 
@@ -41,7 +43,7 @@ def open_scratch_run(store: Path) -> Iterator[ScratchRun]:
     finally:
         log = next(folder.path.rglob("stdout.log"), None) if scratch.has_failed else None
         if log is not None:
-            folder.save_failure({"valid": "unknown", "error": failure})
+            save_results(folder, Results(error=failure))
             folder.hand_over()
             print(f"the nodes' output is in {log.parents[1]}", file=sys.stderr, flush=True)
         else:

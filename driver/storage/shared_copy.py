@@ -10,13 +10,15 @@ import re
 import shutil
 import sqlite3
 import tempfile
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
+from dataclasses import replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import orjson
 
 from raftmon.driver.storage.config import update_config
+from raftmon.driver.storage.incidents import Incident, PhaseKind
 from raftmon.driver.storage.private_data import (
     BACKUP_KEY,
     collect_own_texts,
@@ -27,6 +29,8 @@ from raftmon.driver.storage.private_data import (
     remove_program_arguments,
 )
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import CheckerRow, Results, TestRow
+from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import CONFIG, MARK, RESULTS, STORES, RunFolder, json_lines
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.database.reading import open_messages
@@ -48,6 +52,7 @@ _PLAIN_RESULTS = (
 _OPERATIONS_WITHOUT_DATA = ("noop", "conf_change", "compaction", "alarm", "lease_", "cluster_", "downgrade_")
 _MEMBER_KEYS = ("/0/members/", "/0/version")
 _LEFT_OUT = "(left out)"
+_NO_EVIDENCE = "its evidence is left out"
 _LONGEST_WORD = 12
 
 
@@ -99,8 +104,11 @@ def _copy_run(recording: Recording, copy: RunFolder) -> str:
         _copy_messages(folder, copy, own_texts)
         return omission + "and all keys and values but those of the history"
 
-    if results := copy.results():
-        copy.save(RESULTS, _drop_evidence(results))
+    copied = Recording(copy)
+    results = copied.results if copied.has_results else None
+    (copy.path / RESULTS).unlink(missing_ok=True)  # or else its unknown fields would stay
+    if results is not None:
+        save_results(copy, _drop_evidence(results))
     _copy_messages(folder, copy, own_keys=())
     return omission + "all keys and values, the history, and the checkers' evidence"
 
@@ -131,29 +139,26 @@ def _replace_secret(path: Path, secret: Secret) -> None:
     path.write_bytes(re.sub(b"(%b)%b" % (before, text), rb"\1" + refer_to(secret).encode(), path.read_bytes()))
 
 
-def _drop_evidence(results: Mapping[str, Any]) -> dict[str, Any]:
+def _drop_evidence(results: Results) -> Results:
     """Return the verdicts and the faults, without the sentences and details that may quote an operation."""
-    kept = {name: results[name] for name in _PLAIN_RESULTS if name in results}
-    for name in ("incidents", "write_incidents"):
-        if results.get(name) is not None:
-            kept[name] = list(map(_drop_errors, results[name]))
-    kept["checkers"] = {
-        name: {"valid": row.get("valid"), "sentence": "its evidence is left out"}
-        for name, row in results.get("checkers", {}).items()
-    }
-    if test := results.get("test"):
-        kept["test"] = {name: test[name] for name in ("name", "title", "outcome", "own_outcome") if name in test}
+    kept = Results(**{name: getattr(results, name) for name in _PLAIN_RESULTS})
+    if results.incidents is not None:
+        kept.incidents = list(map(_drop_errors, results.incidents))
+    kept.write_incidents = list(map(_drop_errors, results.write_incidents))
+    for name, row in results.checkers.items():
+        kept.checkers[name] = CheckerRow(row.valid, name, sentence=_NO_EVIDENCE, text=_NO_EVIDENCE)
+    if test := results.test:
+        kept.test = TestRow(name=test.name, title=test.title, outcome=test.outcome, own_outcome=test.own_outcome)
     return kept
 
 
-def _drop_errors(incident: Mapping[str, Any]) -> dict[str, Any]:
+def _drop_errors(incident: Incident) -> Incident:
     """Return an incident without the errors of calls, which its phases and their facts quote."""
-    text, phases = incident["text"], []
-    for phase in incident["phases"]:
-        shown = f"calls ended with an error {_LEFT_OUT}" if phase["kind"] == "errors" else phase["text"]
-        text = text.replace(phase["text"], shown)
-        phases.append({**phase, "text": shown, "evidence": []})
-    return {**incident, "text": text, "phases": phases}
+    phases = []
+    for phase in incident.phases:
+        text = f"calls ended with an error {_LEFT_OUT}" if phase.kind is PhaseKind.ERRORS else phase.text
+        phases.append(replace(phase, text=text, evidence=()))
+    return replace(incident, phases=tuple(phases))
 
 
 def _copy_messages(folder: RunFolder, copy: RunFolder, own_keys: Collection[str] | None) -> None:

@@ -10,7 +10,6 @@ from typing import Any
 
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.results.outages import read_incidents
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.verdict.documented import has_stale_reads
 from raftmon.driver.analysis.verdict.final_reads import last_reads_result
 from raftmon.driver.analysis.verdict.judge import check_history
@@ -24,7 +23,7 @@ from raftmon.driver.run.spec import LoadSpec
 from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.stored_results import parse_results
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.testing.blocks import block
 from raftmon.driver.testing.client_host import stays_on_router
 from raftmon.driver.testing.cluster_fixture import TestCluster
@@ -149,8 +148,7 @@ class TestHistory:
         if not len(complete_facts(inner.folder, facts)):
             raise NotSetUp("no recorded operation shows whether the cluster served: use clients.working")
 
-        so_far = parse_results(facts.to_json())
-        return list(read_incidents(Recording(inner.folder), so_far, inner.read_counters(), least_ms))
+        return list(read_incidents(Recording(inner.folder), facts, inner.read_counters(), least_ms))
 
     def check(self, workload_name: str = "register") -> list[Result]:
         """Return every checker's result for the history so far. It is *unknown* if the final data were not read.

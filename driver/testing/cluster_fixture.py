@@ -45,7 +45,7 @@ from raftmon.driver.run.faults.steps import CutStep
 from raftmon.driver.run.run import Run
 from raftmon.driver.storage.fault_record import FaultOwner, FaultRecord
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.stored_results import KnownBugRow
+from raftmon.driver.storage.results import KnownBugRow
 from raftmon.driver.testing.blocks import ActiveFault, block
 from raftmon.driver.testing.callers import Place, find_caller
 from raftmon.driver.testing.client_host import find_client_host, keep_on_host, on_host, on_router, stays_on_router

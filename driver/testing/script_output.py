@@ -14,7 +14,7 @@ from typing import ClassVar
 import pytest
 
 from raftmon.driver.quantities import counted
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.options import INVOCATION
 from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED, Ending
 from raftmon.driver.testing.reports import Summary
@@ -201,7 +201,7 @@ def format_test(
 def _suggest_command(summary: Summary) -> str:
     if summary.ending in (Ending.ERROR, Ending.BAD_INPUT):
         return f"the run is kept in {summary.run}"
-    has_explanation = RunFolder(Path(summary.run)).results().get("explanations")
+    has_explanation = Recording.open(Path(summary.run)).results.explanations
     command = "explain" if has_explanation else "timeline"
     return f"next: {format_command('raftmon', command, summary.run)}"
 

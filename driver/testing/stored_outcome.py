@@ -13,8 +13,9 @@ from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.verdict.outcome_of_test import add_test
 from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
-from raftmon.driver.storage.stored_results import StoredResults, TestRow
+from raftmon.driver.storage.results import Results, TestRow
+from raftmon.driver.storage.results_writer import save_results
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.kept_runs import keep_for_good
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import OwnOutcome, Summary, gravest
@@ -44,9 +45,9 @@ def make_test_row(
     )
 
 
-def save_outcome(folder: RunFolder, results: StoredResults, test: TestRow, *, with_report: bool) -> None:
+def save_outcome(folder: RunFolder, results: Results, test: TestRow, *, with_report: bool) -> None:
     """Save a run's results with the outcome of its test."""
-    folder.save(RESULTS, add_test(results, test))
+    save_results(folder, add_test(results, test))
     if with_report:
         with contextlib.suppress(RaftmonError):
             write_report(Recording(folder))
@@ -60,19 +61,20 @@ def complete_run(run: Path, test: pytest.Item, summary: Summary, *, was_broken_o
     folder = RunFolder(run)
     if not folder.is_run:  # it was removed, because the test had passed until then
         return
-    results = folder.results()
-    stored = results.get("test")
-    if stored is not None and gravest([Ending(stored["outcome"]), summary.ending]) == stored["outcome"]:
+    recording = Recording(folder)
+    results = recording.results
+    stored = results.test
+    if stored is not None and gravest([Ending(stored.outcome), summary.ending]) == stored.outcome:
         return
-    if not results and not was_broken_off:  # the module's next test uses the cluster
+    if not recording.has_results and not was_broken_off:  # the module's next test uses the cluster
         return
 
     keep_for_good(folder)
-    if not results:
+    if not recording.has_results:
         folder.withdraw()
         tidy(folder, valid=False, keep=True)
-        results = {"error": summary.messages[-1].partition("\n")[0]}
-    left_out = stored["left_out"] if stored is not None and stored["is_checked"] else None
+        results = Results(error=summary.messages[-1].partition("\n")[0])
+    left_out = stored.left_out if stored is not None and stored.is_checked else None
     save_outcome(folder, results, make_test_row(test, summary.decisive, summary.ending, left_out), with_report=True)
     folder.hand_over()
 
@@ -80,9 +82,9 @@ def complete_run(run: Path, test: pytest.Item, summary: Summary, *, was_broken_o
 def close_interrupted_run(run: Path, test: pytest.Item) -> None:
     """Store that a test was interrupted, and free the space that its nodes had preallocated."""
     folder = RunFolder(run)
-    if not folder.is_run or folder.results():
+    if not folder.is_run or Recording(folder).has_results:
         return
     tidy(folder, valid=False, keep=True)
     own = OwnOutcome(Ending.UNKNOWN, "it was interrupted")
-    save_outcome(folder, {}, make_test_row(test, own, own.ending, None), with_report=False)
+    save_outcome(folder, Results(), make_test_row(test, own, own.ending, None), with_report=False)
     folder.hand_over()

@@ -96,7 +96,6 @@ class _RunWorker(Worker[_RunRequest, _PackedRun]):
         with tempfile.TemporaryDirectory(dir=self._folder) as folder:
             store = Path(folder, "store")
             row = run_once(request.options, store, timeout_s=request.timeout_s, on_start=self._remember_process)
-            row = replace(row, results=None)  # the archive has them
             if not row.path:
                 return _PackedRun(row)
 
@@ -148,7 +147,7 @@ class DaskWorkers:
         if not packed.archive:
             return packed.row
         folder = _unpack_run(packed.archive, store)
-        return replace(packed.row, path=str(folder.path), results=folder.results() or None)
+        return replace(packed.row, path=str(folder.path))
 
     def close(self) -> None:
         """End the runs that are left, disconnect from the scheduler, and end the local workers."""

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import itertools
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
 
+from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import options_of
+from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.repeats import Policy, Repeats, confirm
 from raftmon.driver.trials.single_run import RunOnce, run_once
@@ -20,12 +21,9 @@ SPARE_S = 120.0
 _SEQUENTIAL_BATCH = 2  # runs at a time in a sequential test, for which two equal results are often enough
 
 
-def failing_checkers(results: Mapping[str, Any] | None) -> frozenset[str]:
-    """Return the names of the checkers that returned *invalid*. The availability checker never does."""
-    checkers = (results or {}).get("checkers") or {}
-    return frozenset(
-        name for name, result in checkers.items() if isinstance(result, Mapping) and result.get("valid") == "invalid"
-    )
+def failing_checkers(results: Results) -> frozenset[str]:
+    """Return the names of the checkers that returned *invalid*."""
+    return frozenset(name for name, row in results.checkers.items() if row.valid is Valid.NO)
 
 
 @dataclass(slots=True)

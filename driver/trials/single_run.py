@@ -9,17 +9,20 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from statistics import median, median_high, median_low
 from typing import Any, Protocol
 
 import orjson
 
+from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.outages import OUTAGE_MS
-from raftmon.driver.storage.older_runs.results import upgrade_results
+from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.results import Results
 from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
 from raftmon.setup.process.python_child import end_with_parent, how_it_ended, module_command
+from raftmon.setup.util.records import convert_intact_parts
 
 COLUMNS: dict[str, type] = {
     "verdict": str,
@@ -86,8 +89,8 @@ class RunRow:
     disturbed: bool | None = None
     """Whether the verdict is *unknown* because raftmon itself was too slow."""
     path: str | None = None
-    results: Mapping[str, Any] | None = None
-    """The contents of results.json."""
+    results: Results = field(default_factory=Results)
+    """The contents of results.json. Empty if the run did not return any."""
 
     def columns(self) -> dict[str, Any]:
         """Return the values of ``COLUMNS`` by name, in that order."""
@@ -130,13 +133,13 @@ def run_once(
 
     seconds = time.monotonic() - began
     try:
-        results = orjson.loads(output.splitlines()[-1])
+        printed = orjson.loads(output.splitlines()[-1])
     except (IndexError, orjson.JSONDecodeError):
         without_output = f"it {how_it_ended(process.returncode)}, without any output"
         last_output = select_last_lines(errors.decode(errors="replace")) or without_output
         row = RunRow(verdict="error", sentence=last_output, disturbed=False)
     else:
-        row = row_of(results)
+        row = row_of(convert_intact_parts(printed, Results, "the results of a run"), printed.get("path"))
     return replace(row, exit_status=process.returncode, seconds=round(seconds, 2))
 
 
@@ -169,38 +172,32 @@ def _terminate(process: subprocess.Popen[bytes]) -> tuple[bytes, bytes]:
         return process.communicate()
 
 
-def row_of(results: Mapping[str, Any]) -> RunRow:
+def row_of(results: Results, path: str | None = None) -> RunRow:
     """Return the row of a run's results. The caller sets ``exit_status`` and ``seconds``."""
-    clients = results.get("clients") or {}
-    monitor = results.get("monitor") or {}
-    outages = upgrade_results(results).get("outages", [])
-    operations = results.get("operations")
-    latency_ms = results.get("latency_ms") or {}
-
-    # A system without terms reports 0.
-    term_before = (results.get("leader_before") or {}).get("term")
-    term_after = (results.get("leader_after") or {}).get("term")
-
-    return RunRow(
-        verdict="error" if results.get("error") else results.get("valid", "unknown"),
+    operations = results.operations.values()
+    row = RunRow(
+        verdict="error" if results.error else results.valid.value,
         sentence=_worst_sentence(results),
-        ok=clients.get("ok"),
-        fail=clients.get("fail"),
-        info=clients.get("info"),
-        p50_ms=clients.get("all_p50_ms"),
-        p99_ms=clients.get("all_p99_ms"),
-        history_ok=sum(counts["ok"] for counts in operations.values()) if operations else None,
-        call_p50_ms=latency_ms.get("p50"),
-        call_p99_ms=latency_ms.get("p99"),
-        unsent=clients.get("unsent"),
-        outage_ms=max((outage.get("ms", 0.0) for outage in outages), default=0.0) if "outages" in results else None,
-        outage_at_least=any(outage.get("at_least") for outage in outages) if "outages" in results else None,
-        longest_failover_ms=results.get("longest_failover_ms"),
-        terms=term_after - term_before if term_before and term_after else None,
-        disturbed=bool(monitor.get("disturbed")) and results.get("valid") == "unknown",
-        path=results.get("path"),
+        history_ok=sum(counts.ok for counts in operations) if operations else None,
+        call_p50_ms=results.latency_ms.get("p50"),
+        call_p99_ms=results.latency_ms.get("p99"),
+        longest_failover_ms=results.longest_failover_ms,
+        disturbed=bool(results.monitor.disturbed) and results.valid is Valid.UNKNOWN,
+        path=path,
         results=results,
     )
+
+    # A figure that was not measured stays None, and does not become 0.
+    if (clients := results.clients) != FleetStats():
+        row = replace(row, ok=clients.ok, fail=clients.fail, info=clients.info, unsent=clients.unsent)
+        row = replace(row, p50_ms=clients.all_p50_ms, p99_ms=clients.all_p99_ms)
+    if results.outages or (results.ended_ns is not None and not results.error):
+        outage_ms = max((outage.ms for outage in results.outages), default=0.0)
+        row = replace(row, outage_ms=outage_ms, outage_at_least=any(outage.at_least for outage in results.outages))
+    before, after = results.leader_before, results.leader_after
+    if before and after and before.term and after.term:  # a system without terms reports 0
+        row = replace(row, terms=after.term - before.term)
+    return row
 
 
 def choose_median(values: Sequence[float]) -> float:
@@ -218,13 +215,12 @@ def find_median_outage(rows: Iterable[Mapping[str, Any]]) -> tuple[float | None,
     return least_ms, most_ms > least_ms
 
 
-def _worst_sentence(results: Mapping[str, Any]) -> str:
+def _worst_sentence(results: Results) -> str:
     """Return the sentence of the first checker with the worst verdict, or else the run's first sentence."""
     # Availability only measures, and has no part in the run's verdict.
-    checkers = [row for name, row in upgrade_results(results).get("checkers", {}).items() if name != "availability"]
-    for verdict in ("invalid", "unknown"):
+    checkers = [row for name, row in results.checkers.items() if name != "availability"]
+    for verdict in (Valid.NO, Valid.UNKNOWN):
         for row in checkers:
-            if row["valid"] == verdict:
-                return row["sentence"]
-    sentences: list[str] = results.get("sentences") or [results.get("error") or ""]
-    return sentences[0]
+            if row.valid is verdict:
+                return row.sentence
+    return results.sentences[0] if results.sentences else results.error or ""

@@ -29,6 +29,7 @@ from rich.table import Table
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.older_runs.config import read_peers
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, check_name, json_object
 from raftmon.driver.trials.campaign import Workers
 from raftmon.driver.trials.matrix import Cell, Matrix
@@ -133,7 +134,7 @@ class Ledger:
         store = self._path.parent.parent  # it may have moved since
         run = Path(row["path"])
         try:
-            columns = row_of(RunFolder(store / run.parent.name / run.name).results()).columns()
+            columns = row_of(Recording.open(store / run.parent.name / run.name).results).columns()
         except (InputError, OSError):
             return
         for name in ("outage_at_least", *_OLDER_COLUMN):

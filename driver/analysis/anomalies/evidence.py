@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from raftmon.driver.histories.operation import NEVER, Operation
+from raftmon.driver.storage.results import OverlapRow
 from raftmon.setup.util.events import FaultStarted, Status
 from raftmon.setup.util.run_log import RunLog
 
@@ -30,9 +31,9 @@ class LeaderOverlap(NamedTuple):
         """The length of the overlap, in ms."""
         return (self.stop_ns - self.start_ns) / 1e6
 
-    def to_json(self, zero_ns: int) -> dict[str, Any]:
+    def to_row(self, zero_ns: int) -> OverlapRow:
         """Return the overlap for results.json, with its description."""
-        return {**self._asdict(), "ms": round(self.ms, 1), "sentence": self.sentence(zero_ns)}
+        return OverlapRow(**self._asdict(), ms=round(self.ms, 1), sentence=self.sentence(zero_ns))
 
     def sentence(self, zero_ns: int) -> str:
         """Describe the overlap. Times count from ``zero_ns``."""

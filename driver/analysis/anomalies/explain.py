@@ -9,11 +9,11 @@ from __future__ import annotations
 import contextlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
 from functools import partial
-from typing import Any, cast
+from typing import Any
 
 import orjson
+from msgspec import structs
 
 from raftmon.driver.analysis.anomalies.collect import collect, copies
 from raftmon.driver.analysis.anomalies.evidence import (
@@ -25,7 +25,7 @@ from raftmon.driver.analysis.anomalies.evidence import (
     OperationEvidence,
     WrittenEntry,
 )
-from raftmon.driver.analysis.anomalies.known_bugs import Precondition, Symptoms, looks_like, recognize, symptoms_of
+from raftmon.driver.analysis.anomalies.known_bugs import Precondition, looks_like, recognize, symptoms_of
 from raftmon.driver.analysis.anomalies.requests import LEASE_FUNCTIONS
 from raftmon.driver.checkers.anomalies import find_repeats
 from raftmon.driver.checkers.availability.rule_windows import format_rule_count
@@ -37,8 +37,8 @@ from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.driver.quantities import enumerate_nodes
 from raftmon.driver.storage.config import Settings, StoredSettings
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import Explanation
 from raftmon.driver.storage.rule_owners import is_fault_rule
-from raftmon.driver.storage.stored_results import ExplanationRow, KnownBugRow
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.file_names import has_suffix
@@ -553,39 +553,6 @@ _SUSPICIONS: tuple[Callable[[AnomalyEvidence], str | None], ...] = (
 _MOST_PAIRS = 3
 
 
-@dataclass(frozen=True, slots=True)
-class Explanation:
-    """The explanation of one anomaly. ``blame`` is the sentence about its cause.
-
-    The evidence consists of lists of lines. ``clients`` has the results that clients got. ``wire`` has what was
-    proposed and committed, and which messages arrived twice. ``nodes`` has what each node stores, and what its disk
-    kept over a restart. ``known_bugs`` have the ``symptoms``, and ``known`` is the sentence that names them.
-
-    ``rule_only`` is whether ``blame`` only repeats the broken rule of Raft. ``messages`` are those that broke it.
-    ``anomaly`` is the sentence of the result of ``checker``, and ``finding`` its short form (``Result.finding``).
-    ``has_cause`` is false if the evidence shows none. ``repeats`` names the checker that found the same anomaly first.
-    """
-
-    checker: str
-    anomaly: str
-    blame: str
-    clients: tuple[str, ...]
-    wire: tuple[str, ...]
-    nodes: tuple[str, ...]
-    known: str = ""
-    rule_only: bool = False
-    messages: tuple[str, ...] = ()
-    symptoms: Symptoms | None = None
-    finding: str = ""
-    has_cause: bool = True
-    repeats: str = ""
-    known_bugs: tuple[KnownBugRow, ...] = ()
-
-    def to_json(self) -> ExplanationRow:
-        """Return plain values."""
-        return cast(ExplanationRow, {name: value for name, value in asdict(self).items() if name != "symptoms"})
-
-
 _NO_SETTINGS = StoredSettings()
 
 
@@ -632,7 +599,6 @@ def explain(evidence: AnomalyEvidence, settings: Settings = _NO_SETTINGS) -> Exp
         wire=tuple(wire),
         nodes=tuple(nodes) or ("they were not asked, and none was restarted",),
         known=looks_like(evidence, settings),
-        symptoms=symptoms,
         known_bugs=tuple(bug.to_row() for bug in bugs),
     )
 
@@ -713,8 +679,8 @@ def explain_results(
         except Exception as error:
             why = f"cause unknown: the evidence could not be read ({type(error).__name__}: {error})"
             explanation = Explanation(result.checker, result.sentence, why, (), (), (), has_cause=False)
-        explanations.append(replace(explanation, finding=result.finding))
-    return share_causes(explanations, find_repeats({result.checker: result.as_json() for result in invalid}))
+        explanations.append(structs.replace(explanation, finding=result.finding))
+    return share_causes(explanations, find_repeats({result.checker: result.to_row() for result in invalid}))
 
 
 def share_causes(explanations: Sequence[Explanation], repeats: Mapping[str, str]) -> list[Explanation]:
@@ -735,7 +701,7 @@ def share_causes(explanations: Sequence[Explanation], repeats: Mapping[str, str]
             changes["blame"] = "probably a known bug of this server; the messages show no other cause"
         elif explained:
             changes["blame"] = f"none of its own was found; it may follow from what `{explained[0].checker}` found"
-        shared.append(replace(explanation, **changes))
+        shared.append(structs.replace(explanation, **changes))
     return shared
 
 

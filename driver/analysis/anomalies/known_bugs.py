@@ -17,7 +17,7 @@ from typing import Any
 from raftmon.driver.analysis.anomalies.evidence import AnomalyEvidence
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.config import Settings
-from raftmon.driver.storage.stored_results import KnownBugRow
+from raftmon.driver.storage.results import KnownBugRow
 from raftmon.setup.binaries.servers import spec_of
 from raftmon.setup.plugins.names import FOLDERS
 from raftmon.setup.util.shell_commands import format_command

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftmon.driver.analysis.anomalies.explain import Explanation
 from raftmon.driver.analysis.applications.holders import HolderConflict, LockTenure, collect_tenures, find_conflicts
 from raftmon.driver.analysis.applications.timeline import read_leases
 from raftmon.driver.analysis.messages.milestones import LeaseSpan
@@ -12,6 +11,7 @@ from raftmon.driver.checkers.base import APPLICATION_NAME, HOLDERS_NAME, Result,
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.storage.applications import EventKind
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import Explanation
 
 _SHOWN_LEASES = 5
 

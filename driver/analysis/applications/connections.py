@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from raftmon.driver.histories.outages import OUTAGE_MS
-from raftmon.driver.storage.stored_results import ConnectionWaitRow
+from raftmon.driver.storage.results import ConnectionWaitRow
 from raftmon.monitor.packets.headers import IPV4_PAIR_BYTES
 from raftmon.monitor.packets.tcp_table import Segment
 from raftmon.monitor.packets.view import FIN, RST, SYN
@@ -72,7 +72,7 @@ class WaitFinder:
         """Return the waits that are as long as an outage. One that got no reply lasts until its last attempt."""
         for host in self._hosts.values():
             self._record_wait(host, host.last_attempt_ns, at_least=True)
-        return sorted(self._waits, key=lambda wait: wait["start_ns"])
+        return sorted(self._waits, key=lambda wait: wait.start_ns)
 
     def _is_endpoint(self, address: bytes, port: bytes) -> bool:
         return address + port in self._servers or address in self._servers

@@ -22,6 +22,7 @@ from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.history import NEVER, OUTCOMES
 from raftmon.driver.storage.output_kinds import has_content
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results_writer import format_results
 from raftmon.driver.storage.run_folder import CONFIG, find_run
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.atomic_write import written_whole
@@ -104,10 +105,10 @@ class RunRows:
 
     def faults(self) -> Iterator[tuple[int, dict[str, Any], int]]:
         """Yield (number from 1, row of results.json, end in ns) for each started fault. The run's end ends all."""
-        results = self.recording.folder.results()
-        for number, fault in enumerate(results.get("faults") or [], 1):
+        results = self.recording.results
+        for number, fault in enumerate(results.faults, 1):
             if (start_ns := in_force_ns(fault)) is not None:
-                end_ns = fault.get("stop_ns") or results.get("ended_ns") or start_ns
+                end_ns = fault.get("stop_ns") or results.ended_ns or start_ns
                 yield number, {**fault, "start_ns": start_ns}, end_ns
 
 
@@ -220,7 +221,8 @@ class LoadedRun:
     @property
     def results(self) -> dict[str, Any]:
         """The content of results.json."""
-        return dict(self.rows.recording.folder.results())
+        recording = Recording.open(self.path)
+        return format_results(recording.results) if recording.has_results else {}
 
     @property
     def config(self) -> dict[str, Any]:
@@ -230,7 +232,7 @@ class LoadedRun:
     @property
     def verdict(self) -> str:
         """*valid*, *invalid* or *unknown*."""
-        return str(self.results.get("valid", "unknown"))
+        return Recording.open(self.path).results.valid.value
 
     @cached_property
     def operations(self) -> Any:

@@ -206,7 +206,7 @@ def otlp(rows: RunRows) -> dict[str, Any]:
     resource = {
         "service.name": f"raftmon {rows.recording.settings.system}".strip(),
         "raftmon.run": str(rows.recording.folder.path),
-        "raftmon.verdict": str(rows.recording.folder.results().get("valid", "unknown")),
+        "raftmon.verdict": rows.recording.results.valid.value,
     }
     return {
         "resourceSpans": [
@@ -224,7 +224,7 @@ def _spans(rows: RunRows) -> Iterator[dict[str, Any]]:
     root = _make_span_id(trace, "run")
     began_ns = rows.recording.zero_ns
     wall_ns = began_ns + rows.recording.wall_offset_ns
-    ended_ns = rows.recording.folder.results().get("ended_ns") or began_ns
+    ended_ns = rows.recording.results.ended_ns or began_ns
     wall_end_ns = wall_ns + ended_ns - began_ns
     yield _span(
         trace, root, parent="", name="run", kind=_INTERNAL, start_ns=wall_ns, stop_ns=wall_end_ns, attributes={}

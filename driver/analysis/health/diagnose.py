@@ -43,9 +43,9 @@ def diagnose_clusters(clusters: list[PeerTraffic], zero_ns: int) -> Diagnosis:
 def _is_large_run(recording: Recording) -> bool:
     if not recording.has_folder or recording.capture is None:
         return False
-    results = recording.folder.results()
+    results = recording.results
     size = recording.capture.stat().st_size
-    packets = (results.get("monitor") or {}).get("packets") or size
+    packets = results.monitor.packets or size
     return bool(min(size, packets * _EXAMINED_BYTES) > LARGE_CAPTURE_BYTES)
 
 

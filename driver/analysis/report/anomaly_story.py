@@ -7,15 +7,15 @@ from typing import Any
 
 from raftmon.driver.analysis.report.story_values import text_of
 from raftmon.driver.checkers.anomalies import find_offender, find_repeats
-from raftmon.driver.storage.stored_results import StoredResults
+from raftmon.driver.storage.results import Results
 
 
-def list_anomalies(results: StoredResults) -> Iterator[dict[str, Any]]:
+def list_anomalies(results: Results) -> Iterator[dict[str, Any]]:
     """Yield each distinct anomaly: its ``title`` and ``text``, and the indexes of its operations and its offender."""
-    checkers = results.get("checkers") or {}
+    checkers = results.checkers
     repeats = find_repeats(checkers)
     for name, row in checkers.items():
-        counterexample = row.get("counterexample") or {}
+        counterexample = row.counterexample or {}
         operations = counterexample.get("operations") or ()
         indexes = [each["index"] if isinstance(each, dict) else each for each in operations]
         if name in repeats or not indexes:

@@ -8,9 +8,10 @@ import shutil
 from pathlib import Path
 
 from raftmon.driver.analysis.report.report import write_report
-from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.results import Results
+from raftmon.driver.storage.results_writer import save_results
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.config import MONITOR_CONFIG_FILE
 from raftmon.monitor.raft.database.location import MESSAGES_FILE
 from raftmon.monitor.stored_counters import COUNTERS_FILE
@@ -44,7 +45,7 @@ def store_recording(recording: RunFolder, results: Results, store: Path) -> RunF
         "wall_ns": monitor_config["wall_ns"],
     }
     run.save_config(plan)
-    run.save(RESULTS, results.to_json())
+    save_results(run, results)
 
     report = write_report(Recording(run))
     if not os.path.lexists(recording.path / report.name):

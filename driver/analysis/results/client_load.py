@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from raftmon.driver.analysis.results.results import RunFacts
-from raftmon.driver.storage.stored_results import StoredResults
+from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.results import Results
 from raftmon.setup.util.run_log import RunLog
 
 _TOLERATED_SHARE = 0.01
@@ -28,10 +28,10 @@ def describe_stalls(log: RunLog, began_ns: int | None) -> list[str]:
     return [f"{text} (use fewer clients, a lower rate or a less busy machine)"]
 
 
-def describe_unsent(counts: Mapping[str, Any], config: Mapping[str, Any], *, is_disturbed: bool) -> list[str]:
-    """Return a warning if the clients missed the run's rate. ``counts`` are the fields of ``FleetStats``."""
-    unsent = counts.get("unsent", 0)
-    planned = unsent + sum(counts.get(name, 0) for name in ("ok", "fail", "info", "open"))
+def describe_unsent(counts: FleetStats, config: Mapping[str, Any], *, is_disturbed: bool) -> list[str]:
+    """Return a warning if the clients missed the run's rate."""
+    unsent = counts.unsent
+    planned = unsent + counts.ok + counts.fail + counts.info + counts.open
     if not config.get("rate") or unsent <= _TOLERATED_SHARE * planned:
         return []
 
@@ -43,16 +43,16 @@ def describe_unsent(counts: Mapping[str, Any], config: Mapping[str, Any], *, is_
     return [f"{text}, because their clients were busy: raise {option}, or lower --rate"]
 
 
-def select_warnings(results: StoredResults) -> list[str]:
+def select_warnings(results: Results) -> list[str]:
     """Return the warnings to show. That of a missed rate is left out if the clients missed it during incidents."""
-    warnings, config = results.get("warnings", []), results.get("config", {})
+    warnings, config = results.warnings, results.config
     if not warnings or not config.get("rate"):
         return warnings
 
-    counts = RunFacts.from_json(results).clients
+    counts = results.clients
     used_nodes = min(config.get("nodes", 1), config.get("clients", 1))
-    waited_s = sum(each["ms"] / 1000 / (used_nodes if each["node"] else 1) for each in results.get("incidents") or ())
-    if counts.get("unsent", 0) > waited_s * config["rate"]:
+    waited_s = sum(each.ms / 1000 / (used_nodes if each.node else 1) for each in results.incidents or ())
+    if counts.unsent > waited_s * config["rate"]:
         return warnings
-    explained = describe_unsent(counts, config, is_disturbed=bool(results.get("disturbed")))
+    explained = describe_unsent(counts, config, is_disturbed=bool(results.disturbed))
     return [each for each in warnings if each not in explained]

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from msgspec import structs
+
 from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
 from raftmon.driver.analysis.results.outages import recall_incidents
@@ -33,8 +35,8 @@ from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.incidents import Incident, tell_incidents
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.repetition import make_fault_namer
+from raftmon.driver.storage.results import CheckerRow, Explanation, Results
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.storage.stored_results import CheckerRow, ExplanationRow, StoredResults
 
 RUN = "run"
 """The label of problems of the run itself, such as an interruption, and the name of their result."""
@@ -83,24 +85,22 @@ class Conclusion(NamedTuple):
     verdict: Valid | None
     text: str
     checker: str = ""
-    explanation: ExplanationRow | None = None
+    explanation: Explanation | None = None
     is_doubtful: bool = False
 
 
 def list_conclusions(
-    results: StoredResults, folder: RunFolder | None = None, *, with_incidents: bool = True
+    results: Results, folder: RunFolder | None = None, *, with_incidents: bool = True
 ) -> list[Conclusion]:
     """Return the lines of a run's verdict, the decisive ones first. With its ``folder``, they include its crashes."""
-    run_verdict = next((verdict for verdict in Valid if verdict == results.get("valid")), Valid.UNKNOWN)
+    run_verdict = results.valid
     conclusions = [Conclusion(RUN, Valid.UNKNOWN, problem, RUN) for problem in list_run_problems(results)]
     conclusions += _read_checkers(results, run_verdict)
     if folder is not None:
-        conclusions += [
-            Conclusion(CRASH, None, crash) for crash in list_crashes(Recording(folder), results.get("deaths", ()))
-        ]
-    for note in results.get("notes", ()):
-        topic = note["topic"]
-        conclusions.append(Conclusion(topic, None, note["text"].removeprefix(f"{topic}: ")))
+        conclusions += [Conclusion(CRASH, None, crash) for crash in list_crashes(Recording(folder), results.deaths)]
+    for note in results.notes:
+        topic = note.topic
+        conclusions.append(Conclusion(topic, None, note.text.removeprefix(f"{topic}: ")))
     recording = Recording() if folder is None else Recording(folder)
     incidents = recall_incidents(recording, results)
     told = list(map(make_fault_namer(recording.config), tell_incidents(incidents))) if with_incidents else []
@@ -124,48 +124,47 @@ def _shorten_repeated_causes(conclusions: Iterable[Conclusion]) -> Iterator[Conc
     cause_above = None
     for line in conclusions:
         explanation = line.explanation
-        if explanation is None or explanation["rule_only"]:
+        if explanation is None or explanation.rule_only:
             yield line
             continue
-        cause = explanation["blame"], explanation["known"]
-        shortened: ExplanationRow = {**explanation, "blame": "the same as above", "known": ""}
+        cause = explanation.blame, explanation.known
+        shortened = structs.replace(explanation, blame="the same as above", known="")
         yield line._replace(explanation=shortened) if cause == cause_above else line
         cause_above = cause
 
 
-def name_protocol(results: StoredResults) -> str:
+def name_protocol(results: Results) -> str:
     """Return the label of the lines about the messages between a run's nodes."""
-    system = SYSTEMS.get(str(results.get("config", {}).get("system")))
+    system = SYSTEMS.get(str(results.config.get("system")))
     return _RAFT if system is None else system.protocol
 
 
-def list_run_problems(results: StoredResults) -> list[str]:
+def list_run_problems(results: Results) -> list[str]:
     """Return what kept a run from being valid besides its checkers: its failure, an interruption, a damaged history."""
-    experiment = results.get("checkers", {}).get(EXPERIMENT)
-    reported = experiment["details"].get("causes", ()) if experiment else ()
-    problems = [reason for reason in results.get("reasons", ()) if reason not in reported]
-    if error := results.get("error"):
-        ending = "was interrupted before it could be checked" if results.get("interrupted") else "failed"
+    reported = results.details(EXPERIMENT).get("causes", ())
+    problems = [reason for reason in results.reasons if reason not in reported]
+    if error := results.error:
+        ending = "was interrupted before it could be checked" if results.interrupted else "failed"
         problems.insert(0, f"the run {ending}: {error}")
     return problems
 
 
-def _read_checkers(results: StoredResults, run_verdict: Valid) -> Iterator[Conclusion]:
+def _read_checkers(results: Results, run_verdict: Valid) -> Iterator[Conclusion]:
     """Yield a conclusion for each checker. Assumptions that hold are not worth a line."""
-    explanations = {explanation["checker"]: explanation for explanation in results.get("explanations", ())}
-    rows = {name: row for name, row in results.get("checkers", {}).items() if row["valid"] in list(Valid)}
+    explanations = {explanation.checker: explanation for explanation in results.explanations}
+    rows = results.checkers
     repeats = find_repeats(rows)
     has_several_on_history = len(rows.keys() - _LABELS.keys()) > 1
-    node_count = results.get("config", {}).get("nodes", 0)
+    node_count = results.config.get("nodes", 0)
 
     # The log is compared with the clients after the nodes with each other.
     for name in sorted(rows, key=lambda name: name == Wire.name):
-        result = Result.from_json(rows[name])
+        result = Result.from_row(rows[name])
         if name == AVAILABILITY or name in repeats or (name == ASSUMPTIONS_NAME and result.valid is Valid.YES):
             continue
 
         text = _describe_success(result, node_count) if result.valid is Valid.YES else result.finding
-        if result.valid is Valid.YES and name == INVARIANTS_NAME and results.get("test", {}).get("rule"):
+        if result.valid is Valid.YES and name == INVARIANTS_NAME and results.test and results.test.rule:
             text = _describe_messages(result, "no other violation")  # than the one that a directed test found
         text += "".join(describe_repeat(rows[other]) for other, original in repeats.items() if original == name)
         if has_several_on_history and name not in _LABELS:
@@ -180,8 +179,8 @@ def _read_checkers(results: StoredResults, run_verdict: Valid) -> Iterator[Concl
 
 def describe_repeat(row: CheckerRow) -> str:
     """Return a clause for a checker that found the same anomaly as another one, with the number of its cases."""
-    witness = "the log" if row["checker"] == Wire.name else f"the checker {row['checker']}"
-    cases = count_cases(row["details"])
+    witness = "the log" if row.checker == Wire.name else f"the checker {row.checker}"
+    cases = count_cases(row.details)
     return f"; {witness} shows {cases:,} such cases" if cases > 1 else f"; {witness} confirms that"
 
 
@@ -212,12 +211,12 @@ def _describe_messages(result: Result, finding: str) -> str:
     return "; ".join([text, *details.get("caveats", ())])
 
 
-def _describe_availability(results: StoredResults, incidents: list[Incident]) -> list[str]:
-    row = results.get("checkers", {}).get(AVAILABILITY)
+def _describe_availability(results: Results, incidents: list[Incident]) -> list[str]:
+    row = results.checkers.get(AVAILABILITY)
     if row is None:
         return []
-    if row["valid"] == Valid.UNKNOWN and "served" not in row["details"]:  # it ran out of time, or failed
-        return [row["text"]]
+    if row.valid == Valid.UNKNOWN and "served" not in row.details:  # it ran out of time, or failed
+        return [row.text]
     with DamageGuard("the details of availability"):
-        return describe_service(row["details"], None if results.get("ended_ns") is None else incidents)
-    return [row["text"]]
+        return describe_service(row.details, None if results.ended_ns is None else incidents)
+    return [row.text]

@@ -11,14 +11,13 @@ from raftmon.driver.analysis.account.record import MOMENT_NS, TRIPS_PER_CALL, Ac
 from raftmon.driver.analysis.account.tenures import list_reported_tenures
 from raftmon.driver.analysis.incidents.clients import find_refused_writes, read_waiting
 from raftmon.driver.analysis.incidents.phases import Investigation
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.outages import OUTAGE_MS, read_requests
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind, order_incidents
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.stored_results import OutageRow, StoredResults
+from raftmon.driver.storage.results import OutageRow, Results, RunFacts
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError
@@ -36,14 +35,12 @@ class Downtime:
     write_incidents: Sequence[Incident] = ()  # in which only the writes failed
 
 
-def recall_incidents(recording: Recording, results: StoredResults) -> list[Incident]:
+def recall_incidents(recording: Recording, results: Results) -> list[Incident]:
     """Return the incidents in a run's results, also those of writes. If it has none stored, they are computed."""
-    if results.get("incidents") is not None:
-        with DamageGuard("the stored incidents"):
-            rows = [*results["incidents"], *results.get("write_incidents", ())]
-            return order_incidents(map(Incident.from_json, rows))
+    if results.incidents is not None:
+        return order_incidents([*results.incidents, *results.write_incidents])
     if not recording.folder.history.exists():
-        return list(map(_read_outage, results.get("outages", ())))
+        return list(map(_read_outage, results.outages))
 
     with contextlib.suppress(InputError), DamageGuard("the incidents"):  # the verdict reports a damaged history
         return list(read_incidents(recording, results))
@@ -51,13 +48,13 @@ def recall_incidents(recording: Recording, results: StoredResults) -> list[Incid
 
 
 def _read_outage(row: OutageRow) -> Incident:
-    period = row["start_s"], row["start_s"] + row["ms"] / 1000
+    period = row.start_s, row.start_s + row.ms / 1000
     phase = Phase(PhaseKind.UNEXPLAINED, *period, "unexplained, because the history is missing")
-    return Incident(None, *period, row.get("at_least", False), phases=(phase,))
+    return Incident(None, *period, row.at_least, phases=(phase,))
 
 
 def read_incidents(
-    recording: Recording, results: StoredResults, counters: Counters | None = None, least_ms: float = OUTAGE_MS
+    recording: Recording, results: RunFacts, counters: Counters | None = None, least_ms: float = OUTAGE_MS
 ) -> Sequence[Incident]:
     """Return the incidents of a run, the cluster's first. Raises InputError if its history cannot be read.
 
@@ -70,7 +67,7 @@ def read_incidents(
     if counters is not None:
         caught_up(folder.path)
     account = read_account(recording, results, counters)
-    return add_outages(account, recording, history, RunFacts.from_json(results), least_ms).incidents
+    return add_outages(account, recording, history, results, least_ms).incidents
 
 
 def add_outages(
@@ -78,9 +75,7 @@ def add_outages(
 ) -> Downtime:
     """Join the outages in a history with an account. A live run is measured up to its last event."""
     timeout_ns = round(recording.settings.op_timeout_s * 1e9)
-    waits = [
-        (each["start_ns"], each["stop_ns"], each["at_least"]) for each in facts.connection_waits if each["is_outage"]
-    ]
+    waits = [(each.start_ns, each.stop_ns, each.at_least) for each in facts.connection_waits if each.is_outage]
     everyone = list(read_requests(history, timeout_ns, work_ended_ns(recording.folder.config, facts), waits))
     found = [(requests, outage) for requests in everyone for outage in requests.find_outages(account.zero_ns, least_ms)]
     refusals = list(find_refused_writes(everyone[0], account.zero_ns))
@@ -120,8 +115,8 @@ def add_outages(
         if own_ms >= least_ms or own_ms + waited_ms < least_ms:
             rows.append(_tabulate(incident, account, packets.stalls, timeout_ns))
 
-    node_rows = sorted((row for row in rows if "node" in row), key=lambda row: row["start_s"])
-    outages = [row for row in rows if "node" not in row]
+    node_rows = sorted((row for row in rows if row.node), key=lambda row: row.start_s)
+    outages = [row for row in rows if not row.node]
     return Downtime(order_incidents(incidents), outages, node_rows, of_writes)
 
 
@@ -152,31 +147,31 @@ def _tabulate(incident: Incident, account: Account, stalls: Sequence[TcpStall], 
     faults = [each for each in account.faults if each.has_acted and not each.is_setup]
     for fault in faults:
         if (shared_ms := measure_ms(fault.start_ns, fault.stop_ns)) >= 1:
-            row["during"][fault.name] = round(row["during"].get(fault.name, 0.0) + shared_ms, 1)
+            row.during[fault.name] = round(row.during.get(fault.name, 0.0) + shared_ms, 1)
     if incident.measure_ms(PhaseKind.CLIENT_TIMEOUT):
-        row["timeout_ms"] = timeout_ns / 1e6
+        row.timeout_ms = timeout_ns / 1e6
 
     heals = [
         (each.stop_ns or NEVER, each.name) for each in faults if each.name in incident.causes and not each.ends_with_hit
     ]
     if heal := min((each for each in heals if start_ns < each[0] < stop_ns - MOMENT_NS), default=None):
-        row["outlasted"], row["after_heal_ms"] = heal[1], measure_ms(heal[0], stop_ns)
+        row.outlasted, row.after_heal_ms = heal[1], measure_ms(heal[0], stop_ns)
         if later := [each.name for each in faults if heal[0] < each.start_ns < stop_ns]:
-            row["next_fault"] = later[0]
+            row.next_fault = later[0]
         # The phase of the backoff is less exact, because it includes its short neighbours.
         own = (each for each in stalls if incident.node in (None, each.source, each.target))
         retries_ns = [each.stop_ns for each in own if each.spans(heal[0]) and each.stop_ns <= stop_ns]
         if retries_ns and incident.measure_ms(PhaseKind.BACKOFF):
-            row["backoff_ms"] = measure_ms(heal[0], max(retries_ns))
+            row.backoff_ms = measure_ms(heal[0], max(retries_ns))
 
     if incident.node:
         halts = (each for each in account.log.halts if each.node == incident.node)
-        row["node"], row["halted_ms"] = incident.node, sum(measure_ms(each.start_ns, each.stop_ns) for each in halts)
+        row.node, row.halted_ms = incident.node, sum(measure_ms(each.start_ns, each.stop_ns) for each in halts)
     else:  # a leader may answer its client before it announces the commit
         until_ns = stop_ns if incident.at_least else stop_ns + MOMENT_NS
         elected = {each.term for each in account.raft.leaders if start_ns < each.latest_ns < stop_ns}
         if commits_ns := [
             ns for term, ns in account.raft.first_commits_ns.items() if term in elected and ns <= until_ns
         ]:
-            row["failover_ms"] = measure_ms(start_ns, max(commits_ns))
+            row.failover_ms = measure_ms(start_ns, max(commits_ns))
     return row

@@ -15,8 +15,7 @@ from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted, format_duration
 from raftmon.driver.storage.incidents import Incident
-from raftmon.driver.storage.stored_results import StoredResults
-from raftmon.monitor.stored_counters import parse_counters
+from raftmon.driver.storage.results import Results
 from raftmon.setup.util.events import NodeKilled, RuleSignalled
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
@@ -68,12 +67,12 @@ def find_fault(faults: Sequence[ActedFault], name: str, did: str, start_ns: int)
     return min(named, key=lambda each: (each.did != did, abs(each.start_ns - start_ns)), default=None)
 
 
-def list_shown_faults(results: StoredResults, log: RunLog) -> list[ShownFault]:
+def list_shown_faults(results: Results, log: RunLog) -> list[ShownFault]:
     """Return the faults that were done, and the user's rules that began or ended while the clients worked."""
-    faults = list_faults(results, log, parse_counters(results.get("monitor") or {}))
-    done = [row for row in (*results.get("faults", ()), *results.get("rule_windows", ())) if row.get("did")]
+    faults = list_faults(results, log, results.monitor)
+    done = [row for row in (*results.faults, *results.rule_windows) if row.get("did")]
     rows = {find_fault(faults, row["name"], row["did"], in_force_ns(row) or 0): row for row in done}
-    began_ns, ended_ns = results.get("began_ns") or 0, results.get("ended_ns") or NEVER
+    began_ns, ended_ns = results.began_ns or 0, results.ended_ns or NEVER
 
     shown = []
     for fault in faults:
@@ -111,9 +110,7 @@ def describe_lateness(faults: Sequence[ShownFault], began_ns: int) -> str:
     return f"{name} began {format_duration(late_ms)} later than planned{others}"
 
 
-def total_faults(
-    results: StoredResults, faults: Sequence[ShownFault], incidents: Sequence[Incident]
-) -> FaultTotals | None:
+def total_faults(results: Results, faults: Sequence[ShownFault], incidents: Sequence[Incident]) -> FaultTotals | None:
     """Return the totals of the faults, or None if they are few enough for a list.
 
     A kind's outages are the whole cluster's that it caused or prolonged, or if there are none, those of single nodes.
@@ -147,11 +144,11 @@ def _summarize(outages: Sequence[Incident]) -> tuple[str, ...]:
     )
 
 
-def _describe_downtime(results: StoredResults, incidents: Sequence[Incident]) -> str:
+def _describe_downtime(results: Results, incidents: Sequence[Incident]) -> str:
     lengths_ms = [each.ms for each in incidents if each.node is None]
     if not lengths_ms:
         return "no outage of the whole cluster"
     text = f"{counted(len(lengths_ms), 'outage')} of the whole cluster, {format_duration(sum(lengths_ms))} in all"
-    if (began_ns := results.get("began_ns")) and (ended_ns := results.get("ended_ns")):
+    if (began_ns := results.began_ns) and (ended_ns := results.ended_ns):
         text += f" ({sum(lengths_ms) * 1e6 / (ended_ns - began_ns):.1%} of the run)"
     return text

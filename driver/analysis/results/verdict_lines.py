@@ -12,7 +12,7 @@ from rich.text import Text
 from raftmon.driver.analysis.results.conclusions import AVAILABILITY, CRASH, Conclusion
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.escaping import neutral
-from raftmon.driver.storage.stored_results import ExplanationRow
+from raftmon.driver.storage.results import Explanation
 from raftmon.driver.wrapping import wrap_line
 
 COLOURS = {"valid": "bold green", "invalid": "bold red", "unknown": "bold yellow"}
@@ -72,14 +72,14 @@ def conclusion_rows(conclusions: Sequence[Conclusion]) -> Iterator[tuple[str, li
         label_above = conclusion.label
 
 
-def _describe_cause(explanation: ExplanationRow) -> Iterator[Text]:
+def _describe_cause(explanation: Explanation) -> Iterator[Text]:
     """Yield an anomaly's cause and the similar known bugs. A mere broken rule is shown by its messages."""
-    if explanation["rule_only"]:
-        yield from (Text(f"  {message}") for message in explanation["messages"])
+    if explanation.rule_only:
+        yield from (Text(f"  {message}") for message in explanation.messages)
     else:
-        yield Text(f"why: {explanation['blame']}")
-    if explanation["known"]:
-        yield Text(explanation["known"], style="bold")
+        yield Text(f"why: {explanation.blame}")
+    if explanation.known:
+        yield Text(explanation.known, style="bold")
 
 
 def format_conclusions(conclusions: Sequence[Conclusion]) -> list[str]:

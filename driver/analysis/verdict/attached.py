@@ -6,7 +6,6 @@ import math
 from collections.abc import Iterator
 
 from raftmon.driver.analysis.results.live_warnings import NO_PACKETS
-from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import describe_interventions, is_encrypted
 from raftmon.driver.analysis.verdict.experiment import check_experiment, collect_warnings
 from raftmon.driver.analysis.verdict.wire import Invariants, unread_wire, wire_results
@@ -14,8 +13,8 @@ from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import NoteRow, Results
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.storage.stored_results import NoteRow
 from raftmon.monitor.config import MONITOR_CONFIG_FILE
 from raftmon.monitor.fidelity import Spoils, find_disturbances
 from raftmon.monitor.packets.tls_share import ENCRYPTED
@@ -39,10 +38,9 @@ def judge_recording(folder: RunFolder) -> Results:
 
     return Results(
         valid=combine(results),
-        facts=RunFacts(began_ns=config.get("monotonic_ns")),
-        sentences=[*(result.sentence for result in results), _NO_HISTORY],
+        began_ns=config.get("monotonic_ns"),
         notes=[NoteRow(topic="history", text=_NO_HISTORY)],
-        checkers={result.checker: result.as_json() for result in results},
+        checkers={result.checker: result.to_row() for result in results},
         monitor=counters,
         config={
             "attached": True,

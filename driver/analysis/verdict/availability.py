@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import (
     select_user_rules,
 )
@@ -19,7 +18,7 @@ from raftmon.driver.analysis.verdict.wire import Invariants
 from raftmon.driver.checkers.availability.checker import Availability, FaultWindow, measure_quorum_loss_ms
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns, list_node_acts, rule_windows
 from raftmon.driver.checkers.base import Result
-from raftmon.driver.storage.stored_results import OutageRow
+from raftmon.driver.storage.results import OutageRow, RunFacts
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.util.run_log import RunLog
 
@@ -46,12 +45,12 @@ def make_availability(
     # Invariants and the results about nodes concern the servers. The others concern what clients observed.
     consistency = [result for result in results if result.checker not in (Invariants.name, *ABOUT_NODES)]
     cutting = rule_windows(counters, facts.began_ns, facts.ended_ns, lasting_cuts=True)
-    longest_outage_ms = max((outage["ms"] for outage in outages), default=0.0)
+    longest_outage_ms = max((outage.ms for outage in outages), default=0.0)
     return Availability(
         fault_windows([*facts.faults, *cutting, *list_node_acts(counters, facts.ended_ns, log.downtimes)]),
         consistency,
         outage_ms=None if facts.ended_ns is None else longest_outage_ms,
-        outage_at_least=any(outage["at_least"] for outage in outages),
+        outage_at_least=any(outage.at_least for outage in outages),
         disturbed=disturbed,
         rules=[name for name, counts in select_user_rules(counters).items() if counts.hits],
         quorum_lost_ms=quorum_lost_ms,
@@ -63,8 +62,8 @@ def _find_longest_waits(facts: RunFacts) -> dict[str, float]:
     """Return each client host's longest wait for a connection in ms, of those that are not an outage for all."""
     waits_ms: dict[str, float] = {}
     for wait in facts.connection_waits:
-        if not wait["is_outage"]:
-            waits_ms[wait["host"]] = max(waits_ms.get(wait["host"], 0.0), (wait["stop_ns"] - wait["start_ns"]) / 1e6)
+        if not wait.is_outage:
+            waits_ms[wait.host] = max(waits_ms.get(wait.host, 0.0), (wait.stop_ns - wait.start_ns) / 1e6)
     return waits_ms
 
 

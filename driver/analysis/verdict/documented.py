@@ -17,7 +17,7 @@ from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.storage.crashes import KNOWN_CRASH
-from raftmon.driver.storage.stored_results import ExplanationRow, NoteRow
+from raftmon.driver.storage.results import Explanation, NoteRow
 
 DOCUMENTED = "documented"
 """The topic of the note about such an anomaly."""
@@ -62,15 +62,15 @@ def is_due_to_local_reads(result: Result, history: History) -> bool:
     return result.checker in _STALE_READS and _STALE_READS[result.checker].issuperset(result.details["anomalies"])
 
 
-def note_documented(system: str, history: History, explanations: Sequence[ExplanationRow]) -> Iterator[NoteRow]:
+def note_documented(system: str, history: History, explanations: Sequence[Explanation]) -> Iterator[NoteRow]:
     """Yield a note for each kind of the explained anomalies that the system documents."""
     promised = _find_promise(system)
     if promised is None:
         return
 
-    if any(row["checker"] == RegisterChecker().name for row in explanations) and allows_reads(system, history):
+    if any(row.checker == RegisterChecker().name for row in explanations) and allows_reads(system, history):
         yield NoteRow(topic=DOCUMENTED, text=f"stale reads are documented behaviour: {promised.source}")
-    titles = {bug["name"]: bug["title"] for row in explanations for bug in row.get("known_bugs", ())}
+    titles = {bug.name: bug.title for row in explanations for bug in row.known_bugs}
     for name in promised.known_bugs:
         if name in titles:
             yield NoteRow(topic=DOCUMENTED, text=f"it is documented behaviour that {titles[name]}: {promised.source}")

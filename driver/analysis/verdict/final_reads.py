@@ -11,15 +11,14 @@ from typing import Any
 import numpy as np
 
 from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
-from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import list_lasting_rules
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import LAST_READS_NAME, Result, Valid
-from raftmon.driver.histories.history import OUTCOMES, History
-from raftmon.driver.histories.operation import LAST_READS, Outcome
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outages import find_answered
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import FinalReads, RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.stored_counters import Counters
 
@@ -29,10 +28,8 @@ ABOUT_NODES = (RECOVERY, MAJORITY)
 
 def read_kept_results(folder: RunFolder, names: Sequence[str]) -> list[Result]:
     """Return those of the named results that results.json has."""
-    kept = folder.results().get("checkers", {})
-    with DamageGuard("the stored results of checkers"):
-        return [Result.from_json(kept[name]) for name in names if name in kept]
-    return []
+    kept = Recording(folder).results.checkers
+    return [Result.from_row(kept[name]) for name in names if name in kept]
 
 
 _LAST_READS_ADVICE = (
@@ -64,7 +61,7 @@ def last_reads_result(
             f"{advice}"
         )
 
-    unread = _count_unread_keys(history, final) if final.unread is None else final.unread
+    unread = final.unread
     when = "after the last heal" if injected else "at the end"
     first_error = f"; the first error: {final.error}" if final.error else ""
     is_sufficient_sample = not injected and unread < final.wanted and not final.error
@@ -99,12 +96,10 @@ def _is_silent_since_heal(history: History, faults: Sequence[Mapping[str, Any]])
 
 
 def kept_last_reads(folder: RunFolder, history: History) -> list[Result]:
-    """Return ``last_reads_result`` for a run that is checked again. Empty if its results.json lacks the facts."""
-    if "final_reads" not in (saved := folder.results()):
-        return []
+    """Return ``last_reads_result`` for a run that is checked again."""
+    facts = Recording(folder).results
     with DamageGuard("the final reads"):
-        facts = RunFacts.from_json(saved)
-        faults = [*facts.faults, *(saved.get("rule_windows") or [])]
+        faults = [*facts.faults, *facts.rule_windows]
         return last_reads_result(history, facts, faults, Recording(folder).counters)
     return []
 
@@ -120,22 +115,7 @@ def describe_partial_reads(final: FinalReads) -> str | None:
         )
     incomplete = [
         f"{node} answered {answered:,} of {final.wanted:,}"
-        for node, answered in (final.by_node or {}).items()
+        for node, answered in final.by_node.items()
         if answered < final.wanted
     ]
     return f"final reads: {', '.join(incomplete)} ({final.error})"
-
-
-def _count_unread_keys(history: History, final: FinalReads) -> int:
-    """Return the number of unread keys for older runs, in which every node was asked the same calls once, in order."""
-    reads_by_node: dict[str | None, int] = {}
-    answered: set[int] = set()
-    columns = history.columns
-    is_final_read = (columns.process >= LAST_READS.start) & (columns.process < LAST_READS.stop)
-    for row in sorted(np.flatnonzero(is_final_read).tolist(), key=lambda row: int(columns.call_ns[row])):
-        node, _ = columns.places[int(columns.place[row])]
-        position = reads_by_node.get(node, 0)  # the n-th read through each node is of the same key
-        reads_by_node[node] = position + 1
-        if OUTCOMES[int(columns.outcome[row])] is Outcome.OK:
-            answered.add(position)
-    return final.wanted - len(answered)

@@ -6,6 +6,8 @@ import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from msgspec import structs
+
 from raftmon.driver.analysis.applications.verdict import check_applications
 from raftmon.driver.analysis.results.conclusions import (
     AVAILABILITY,
@@ -67,7 +69,7 @@ def check_history(
     else:
         checkers = checkers_for(workload, history, level=config.level, trusted=config.trusted)
 
-    test = None if history.meta.folder is None else RunFolder(history.meta.folder).results().get("test")
+    test = None if history.meta.folder is None else Recording.open(history.meta.folder).results.test
     if not config.checkers:
         checkers = [selected for selected in checkers if counts_in_test(selected.name, test)]
 
@@ -85,8 +87,8 @@ def check_history(
 
 def check_run_problems(folder: RunFolder) -> list[Result]:
     """Return what only the run could see: the outcome of its test, and an *unknown* result if it had a problem."""
-    stored = folder.results()
-    results = [result_of_test(stored["test"])] if "test" in stored else []
+    stored = Recording(folder).results
+    results = [result_of_test(stored.test)] if stored.test else []
     problems = list_run_problems(stored)
     if not problems and folder.awaits_verdict:
         problems = ["the run's judging is not finished, so its recovery was not checked"]
@@ -97,11 +99,11 @@ def check_run_problems(folder: RunFolder) -> list[Result]:
 
 def conclude_again(folder: RunFolder, results: Sequence[Result]) -> list[Conclusion]:
     """Return the lines of the verdict of a run that was checked again. What it measured is taken from its results."""
-    stored = folder.results()
-    checkers = {name: row for name, row in stored.get("checkers", {}).items() if name == AVAILABILITY}
-    checkers |= {result.checker: result.as_json() for result in results}
+    stored = Recording(folder).results
+    checkers = {name: row for name, row in stored.checkers.items() if name == AVAILABILITY}
+    checkers |= {result.checker: result.to_row() for result in results}
     # The run's problems are among the results (``check_run_problems``).
-    stored |= {"valid": combine(results), "checkers": checkers, "reasons": [], "error": None}
+    stored = structs.replace(stored, valid=combine(results), checkers=checkers, reasons=[], error=None)
     return list_conclusions(stored, folder)
 
 
@@ -120,4 +122,4 @@ def _check_run_files(history: History, workload: str, config: CheckConfig) -> li
     if not config.checkers:
         results += wire_results(folder, history, workload)
         results += stores_result(folder, list(read_run_config(history).nodes))
-    return select_results(results, folder.results().get("test")) + check_run_problems(folder)
+    return select_results(results, Recording(folder).results.test) + check_run_problems(folder)

@@ -10,16 +10,16 @@ import contextlib
 import copy
 import sqlite3
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 
+from msgspec import structs
+
 from raftmon.driver.analysis.account.reading import read_account, recall_raft
-from raftmon.driver.analysis.anomalies.explain import Explanation, tampered
+from raftmon.driver.analysis.anomalies.explain import tampered
 from raftmon.driver.analysis.applications.causes import explain_applications
 from raftmon.driver.analysis.applications.verdict import check_applications
 from raftmon.driver.analysis.results.client_load import describe_stalls, describe_unsent
 from raftmon.driver.analysis.results.outages import Downtime, add_outages
-from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import (
     describe_interventions,
 )
@@ -48,7 +48,7 @@ from raftmon.driver.analysis.verdict.outcome_of_test import explain_test, select
 from raftmon.driver.analysis.verdict.stores import stores_result
 from raftmon.driver.analysis.verdict.unrecorded_keys import drop_unrecorded_keys
 from raftmon.driver.analysis.verdict.wire import wire_results
-from raftmon.driver.checkers.assumptions import Assumptions, disturbances_of
+from raftmon.driver.checkers.assumptions import disturbances_of
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import BY_GRAVITY, Result, Valid, combine
 from raftmon.driver.checkers.run_config import read_run_config
@@ -58,8 +58,8 @@ from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import CONFIG, FACTS, RunFolder
-from raftmon.driver.storage.stored_results import parse_results
+from raftmon.driver.storage.results import Explanation, Results, RunFacts
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.monitor.fidelity import Spoils
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.stored_counters import Counters
@@ -104,7 +104,7 @@ def _find_first_removal_ns(record: Path) -> int:
 def judge(recording: Recording, *, trusted: bool = True) -> Results:
     """Return the results of a run that has saved its facts. Raises InputError as ``judge_run`` does."""
     folder = recording.folder
-    return judge_run(folder, RunFacts.from_json(folder.read(FACTS) or folder.results()), trusted=trusted)
+    return judge_run(folder, recording.facts, trusted=trusted)
 
 
 def judge_run(folder: RunFolder, facts: RunFacts, *, trusted: bool = True) -> Results:
@@ -119,14 +119,13 @@ def add_application_verdict(folder: RunFolder, cluster: Results, left_out: Seque
         return cluster
 
     valid = combine(results)
-    explanations = explain_applications(Recording(folder), results, cluster.facts.began_ns or 0)
-    return replace(
+    explanations = explain_applications(Recording(folder), results, cluster.began_ns or 0)
+    return structs.replace(
         cluster,
         valid=min(valid, cluster.valid, key=BY_GRAVITY.index),  # the worse one
-        verdicts={"application": valid.value, "cluster": cluster.valid.value},
-        sentences=[result.sentence for result in results] + cluster.sentences,
-        checkers=cluster.checkers | {result.checker: result.as_json() for result in results},
-        explanations=cluster.explanations + [explanation.to_json() for explanation in explanations],
+        verdicts={"application": valid, "cluster": cluster.valid},
+        checkers=cluster.checkers | {result.checker: result.to_row() for result in results},
+        explanations=cluster.explanations + explanations,
     )
 
 
@@ -142,8 +141,8 @@ def judge_cluster(folder: RunFolder, facts: RunFacts, *, trusted: bool = True) -
     results = run_checkers(folder, copy.copy(history), workload, list(plan.get("nodes", {})), trusted=trusted)
     recording = Recording(folder)
     raft = recall_raft(recording)
-    account = read_account(recording, parse_results(facts.to_json()))
-    facts = replace(facts, faults=with_terms(facts.faults, raft, facts.ended_ns, account.faults))
+    account = read_account(recording, facts)
+    facts = structs.replace(facts, faults=with_terms(facts.faults, raft, facts.ended_ns, account.faults))
     timed_rules = with_terms(
         rule_windows(monitor, facts.began_ns, facts.ended_ns), raft, facts.ended_ns, account.faults
     )
@@ -167,44 +166,35 @@ def judge_cluster(folder: RunFolder, facts: RunFacts, *, trusted: bool = True) -
     availability = check_safely(checker, history)
 
     reasons = _reasons(history, facts)
-    # Assumptions that hold are not worth a sentence.
-    sentences = [
-        result.sentence
-        for result in [*results, availability]
-        if not (result.checker == Assumptions().name and result.valid is Valid.YES)
-    ]
     notes = list(collect_notes(facts, monitor, config, has_final_reads=not missing_reads))
 
     valid = combine(results)
     if valid is Valid.YES and reasons:
         valid = Valid.UNKNOWN
     explainable = [result for result in results if result.checker not in ABOUT_NODES]  # their sentences say all of it
-    explanations = [
-        explanation.to_json() for explanation in explain_anomalies(folder, explainable, history, facts.began_ns)
-    ]
+    explanations = explain_anomalies(folder, explainable, history, facts.began_ns)
     notes += note_documented(config.get("system", ""), history, explanations)
     notes += note_known_crashes(config, list_crashes(Recording(folder), facts.deaths))
     unsent = describe_unsent(facts.clients, config, is_disturbed=bool(disturbed))
     return Results(
+        **facts.list_facts(),
         valid=valid,
-        facts=facts,
-        sentences=sentences + [note["text"] for note in notes],
         notes=notes,
         reasons=reasons,
-        checkers={result.checker: result.as_json() for result in [*results, availability]},
+        checkers={result.checker: result.to_row() for result in [*results, availability]},
         operations=operation_table(history),
         latency_ms=measure_latency(history),
         longest_failover_ms=measure_longest_failover_ms(account, facts),
         outages=outages,
         node_outages=list(downtime.node_outages),
-        incidents=[incident.to_json() for incident in downtime.incidents],
-        write_incidents=[incident.to_json() for incident in downtime.write_incidents],
+        incidents=list(downtime.incidents),
+        write_incidents=list(downtime.write_incidents),
         monitor=monitor,
         config=config,
         explanations=explanations,
         rule_windows=timed_rules,
         disturbed=disturbed,
-        leaders_at_once=[overlap.to_json(facts.began_ns or 0) for overlap in account.raft.overlaps],
+        leaders_at_once=[overlap.to_row(facts.began_ns or 0) for overlap in account.raft.overlaps],
         interventions=describe_interventions(monitor),
         warnings=unsent
         + collect_warnings(facts.faults, monitor, requires_acts=facts.requires_acts)
@@ -251,8 +241,8 @@ def explain_run(folder: RunFolder, *, trusted: bool = False) -> list[Explanation
 
     Raises InputError if the folder has no readable history, and if ``run_checkers`` does.
     """
-    test = folder.results().get("test")
-    if test is not None and not test.get("is_checked", True):
+    test = Recording(folder).results.test
+    if test is not None and not test.is_checked:
         return explain_test(test)
 
     history = Recording(folder).history

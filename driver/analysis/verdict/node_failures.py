@@ -22,12 +22,11 @@ from typing import Any, NamedTuple
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES, UNCLEAR
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.analysis.faults import ActedFault, InForce, list_faults
-from raftmon.driver.analysis.results.results import ExitKind, ExitRow, RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, list_lasting_rules
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import NEVER
-from raftmon.driver.storage.stored_results import parse_results
+from raftmon.driver.storage.results import ExitKind, ExitRow, RunFacts
 from raftmon.monitor.fidelity import Spoils, describe_drops, describe_starvation, find_disturbances
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.process.limits import STOP_GRACE_S
@@ -146,22 +145,22 @@ class _NodeJudge:
             yield from self._judge_service()
 
     def _judge_exit(self, row: ExitRow) -> Iterator[_Failure]:
-        node, program, at_ns = row["node"], row["program"], row["at_ns"]
+        node, program, at_ns = row.node, row.program, row.at_ns
         at = f"at {(at_ns - (self._facts.began_ns or 0)) / 1e9:.1f} s"
-        if row["how"] == ExitKind.CRASH_IN_STOP:
+        if row.how == ExitKind.CRASH_IN_STOP:
             sentence = f"{program} crashed in its graceful stop {at}"
             yield from self._unless_excused(sentence, node, at_ns, is_stop=True)
-        elif row["how"] == ExitKind.HANG_IN_STOP:
-            until_ns = at_ns + round(row["grace_s"] * 1e9)
-            if row["grace_s"] >= STOP_GRACE_S and self._could_hand_over(node, at_ns, until_ns):
-                sentence = f"{program} did not end within {row['grace_s']:g} s of its SIGTERM {at}, and was killed"
+        elif row.how == ExitKind.HANG_IN_STOP:
+            until_ns = at_ns + round(row.grace_s * 1e9)
+            if row.grace_s >= STOP_GRACE_S and self._could_hand_over(node, at_ns, until_ns):
+                sentence = f"{program} did not end within {row.grace_s:g} s of its SIGTERM {at}, and was killed"
                 starvation = describe_starvation(self._monitor, at_ns, until_ns)
                 yield from self._unless_excused(sentence, node, at_ns, starvation, is_stop=True)
-        elif self._config.get("scripts") and row["exit_code"] == -signal.SIGKILL:
+        elif self._config.get("scripts") and row.exit_code == -signal.SIGKILL:
             for failure in self._unless_excused(f"{program} got a SIGKILL {at}", node, at_ns):
                 yield failure._replace(doubt="your Python rules may have sent it (use context.kill)")
-        elif row["exit_code"] != 0 or at_ns < self._unnamed_removal_ns:
-            sequel = " and did not come back" if row["stayed_down"] else ""
+        elif row.exit_code != 0 or at_ns < self._unnamed_removal_ns:
+            sequel = " and did not come back" if row.stayed_down else ""
             yield from self._unless_excused(f"{program} ended by itself {at}{sequel}", node, at_ns)
 
     def _could_hand_over(self, node: str, since_ns: int, until_ns: int) -> bool:
@@ -169,7 +168,7 @@ class _NodeJudge:
 
         A server may wait in its shutdown until the cluster has taken over its duties.
         """
-        faults = list_faults(parse_results(self._facts.to_json()), self._log, self._monitor)
+        faults = list_faults(self._facts, self._log, self._monitor)
         for start_ns, stop_ns in list_hindrances(faults):
             if start_ns < until_ns and since_ns < (stop_ns or NEVER):
                 return False

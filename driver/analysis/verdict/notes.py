@@ -8,13 +8,12 @@ from typing import Any
 from rich.filesize import decimal
 
 from raftmon.adapters.file_check import DOUBT_FILE
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.verdict.final_reads import (
     describe_partial_reads,
 )
 from raftmon.driver.analysis.verdict.wire import unread_wire
+from raftmon.driver.storage.results import NoteRow, RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.storage.stored_results import NoteRow
 from raftmon.monitor.stored_counters import Counters
 
 _MAX_UNDECODED_SHARE = 0.5
@@ -49,6 +48,6 @@ def collect_notes(
         yield NoteRow(topic="Raft", text=text)
     if has_final_reads and (partly := describe_partial_reads(facts.final_reads)):
         yield NoteRow(topic="final reads", text=partly)
-    if raised := facts.clients.get("raised"):
+    if raised := facts.clients.raised:
         text = f"operations have no known outcome where the adapter's client fails: {raised}"
         yield NoteRow(topic="history", text=text)

@@ -7,27 +7,28 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from raftmon.driver.analysis.anomalies.explain import Explanation
+from msgspec import structs
+
 from raftmon.driver.checkers.base import TEST_NAME, Result, Valid, combine
 from raftmon.driver.quantities import enumerated
-from raftmon.driver.storage.stored_results import StoredResults, TestRow
+from raftmon.driver.storage.results import Explanation, Results, TestRow
 
 
 def result_of_test(test: TestRow) -> Result:
     """Return what the test's own code found, apart from the checks of its run."""
-    name = test.get("title") or test.get("name", "")
+    name = test.title or test.name
     if " " in name:
         name = f'"{name}"'
-    finding = test.get("finding", "")
+    finding = test.finding
     advice = "run the test again"
-    match test.get("own_outcome"):
-        case "ok" if bugs := [bug["name"] or bug["link"] for bug in test.get("known_bugs", ())]:
+    match test.own_outcome:
+        case "ok" if bugs := [bug.name or bug.link for bug in test.known_bugs]:
             valid, text = Valid.YES, f"{name} found only known bugs of this server: {', '.join(bugs)}"
         case "ok":
             valid, text = Valid.YES, f"the assertions of {name} hold"
         case "not applicable":
             valid, text = Valid.YES, f"{name} does not apply: {finding}"
-        case "failed" if rule := test.get("rule"):
+        case "failed" if rule := test.rule:
             valid, text = Valid.NO, f"the rule {rule} is broken: {finding}"
         case "failed":
             valid, text = Valid.NO, f"{name} failed: {finding}"
@@ -49,11 +50,11 @@ def explain_test(test: TestRow | None) -> list[Explanation]:
     if test is None or (result := result_of_test(test)).valid is not Valid.NO:
         return []
 
-    evidence = tuple(test.get("evidence", ()))
-    is_rule = bool(test.get("rule"))
-    statement = test.get("statement")
+    evidence = tuple(test.evidence)
+    is_rule = bool(test.rule)
+    statement = test.statement
     blame = "a server broke a rule of Raft" if is_rule else "the test's own check failed"
-    if crashed := test.get("crashed"):
+    if crashed := test.crashed:
         blame = f"{enumerated(crashed)} crashed, which the test did not expect"
     explanation = Explanation(
         checker=TEST_NAME,
@@ -71,7 +72,7 @@ def explain_test(test: TestRow | None) -> list[Explanation]:
 
 def counts_in_test(checker: str, test: TestRow | None) -> bool:
     """Whether a checker can judge the run of this test. All can if the run is not a test's."""
-    return test is None or (test.get("is_checked", True) and checker not in test.get("left_out", ()))
+    return test is None or (test.is_checked and checker not in test.left_out)
 
 
 def select_results(results: Iterable[Result], test: TestRow | None) -> list[Result]:
@@ -79,22 +80,16 @@ def select_results(results: Iterable[Result], test: TestRow | None) -> list[Resu
     return [result for result in results if counts_in_test(result.checker, test)]
 
 
-def add_test(results: StoredResults, test: TestRow) -> StoredResults:
+def add_test(results: Results, test: TestRow) -> Results:
     """Return a run's results with the outcome of its test, which replaces an earlier one."""
     own = result_of_test(test)
-    rows = results.get("checkers", {})
-    replaced = rows[TEST_NAME]["sentence"] if TEST_NAME in rows else None
-    others = {name: row for name, row in rows.items() if name != TEST_NAME}
-    explanations = [row for row in results.get("explanations", ()) if row["checker"] != TEST_NAME]
+    others = {name: row for name, row in results.checkers.items() if name != TEST_NAME}
+    explanations = [row for row in results.explanations if row.checker != TEST_NAME]
 
-    valid = combine([own, *map(Result.from_json, others.values())])
-    if valid is Valid.YES and (results.get("reasons") or results.get("error")):
+    valid = combine([own, *map(Result.from_row, others.values())])
+    if valid is Valid.YES and (results.reasons or results.error):
         valid = Valid.UNKNOWN
-    return {
-        **results,
-        "valid": valid.value,
-        "test": test,
-        "checkers": {TEST_NAME: own.as_json(), **others},
-        "sentences": [own.sentence, *(text for text in results.get("sentences", ()) if text != replaced)],
-        "explanations": [*(explanation.to_json() for explanation in explain_test(test)), *explanations],
-    }
+    checkers = {TEST_NAME: own.to_row(), **others}
+    return structs.replace(
+        results, valid=valid, test=test, checkers=checkers, explanations=[*explain_test(test), *explanations]
+    )

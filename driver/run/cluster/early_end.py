@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 from rich.filesize import decimal
 
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.disk_space import RunGrowth
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import FINISH
 from raftmon.setup.util.events import FinishRequested, Interrupted
 

@@ -17,8 +17,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from raftmon.driver.analysis.results.results import ExitKind, ExitRow
 from raftmon.driver.storage.crashes import describe_crash
+from raftmon.driver.storage.results import ExitKind, ExitRow
 from raftmon.monitor.rules.node_signals import NodeAct
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.node import NodeProcess
@@ -74,7 +74,7 @@ class Death:
             program=self.program,
             at_ns=self.at_ns,
             exit_code=self.exit_code,
-            how=self.how.value,
+            how=self.how,
             grace_s=self.grace_s,
             stayed_down=stayed_down,
         )

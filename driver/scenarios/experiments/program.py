@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import time
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from msgspec import structs
+
 from raftmon.driver.analysis.account.reading import require_raft
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.faults.registry import plan_schedule
@@ -28,7 +29,9 @@ from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.results import RunFacts
+from raftmon.driver.storage.results_writer import save_results
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.single_run import row_of
 from raftmon.setup.util.eventlog import open_event_log
 
@@ -112,10 +115,10 @@ class ExperimentExecution(ScenarioExecution):
             return
 
         history = read_history(folder.path)
-        facts = replace(self._program.facts, began_ns=int(history.columns.call_ns.min()))
+        facts = structs.replace(self._program.facts, began_ns=int(history.columns.call_ns.min()))
         results = conclude(folder, facts, open_event_log(folder.events, "driver"), keep_data=False)
         measured = asdict(measure(successes(history), window, require_raft(Recording(folder))))
-        row = row_of(results.to_json())
+        row = row_of(results)
         measured["longest_outage_ms"] = row.outage_ms
 
         verdict = results.valid
@@ -132,7 +135,7 @@ class ExperimentExecution(ScenarioExecution):
             "run": result["run"],
             "busy_percent": busy_percent,
         }
-        folder.save(RESULTS, {**results.to_json(), "experiment": summary})
+        save_results(folder, structs.replace(results, experiment=summary))
 
 
 def _read_cpu_wait_s() -> float | None:

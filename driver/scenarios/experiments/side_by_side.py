@@ -115,8 +115,8 @@ def observe_systems(
 
 def read_run(folder: RunFolder, system: str) -> ComparedRun:
     """Measure a run. Raises InputError if no fault was healed, or no message decoded."""
-    results = folder.results()
-    if not any(fault["did"] and fault["stop_ns"] for fault in results["faults"]):
+    results = Recording(folder).results
+    if not any(fault["did"] and fault["stop_ns"] for fault in results.faults):
         raise InputError(f"no fault was injected and healed in {folder.path}: nothing can be compared")
 
     config = folder.config
@@ -125,9 +125,9 @@ def read_run(folder: RunFolder, system: str) -> ComparedRun:
         system=system,
         seed=config["seed"],
         server=spec_of(config.get("server") or ""),
-        row=row_of({**results, "path": str(folder.path)}),
+        row=row_of(results, str(folder.path)),
         course=_read_course(folder),
-        warnings=[*results.get("warnings", ()), *(f"disturbed: {why}" for why in results.get("disturbed", ()))],
+        warnings=[*results.warnings, *(f"disturbed: {why}" for why in results.disturbed)],
     )
 
 
@@ -143,7 +143,7 @@ def _read_course(folder: RunFolder) -> Course:
         return [time_s for time_s in map(to_seconds, times_ns) if 0 <= time_s <= duration_s]
 
     faults_s = []
-    for fault in folder.results().get("faults", ()):
+    for fault in Recording(folder).results.faults:
         if cuts := fault.get("cuts"):
             faults_s += [(to_seconds(cut["start_ns"]), to_seconds(cut["stop_ns"])) for cut in cuts]
         elif periods := dict(fault).get("in_force"):

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.hooks import hooks
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.verdict.judge import check_nodes, run_checkers
 from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
 from raftmon.driver.analysis.verdict.wire import new_violations
@@ -28,6 +27,7 @@ from raftmon.driver.search.messages.in_flight import FaultInterval, mark, states
 from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up

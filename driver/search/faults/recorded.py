@@ -9,8 +9,8 @@ from typing import Any
 
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
+from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.setup.errors import RaftmonError
@@ -35,13 +35,13 @@ class _PrecedingMessage:
     nth: int
 
 
-def recorded_faults(config: RunConfig, results: StoredResults) -> list[tuple[PlannedFault, dict[str, Any]]]:
+def recorded_faults(config: RunConfig, results: Results) -> list[tuple[PlannedFault, dict[str, Any]]]:
     """Return the faults that took place, each with its row in the results. Second 0 is the first operation."""
-    began_ns = results.get("began_ns")
+    began_ns = results.began_ns
     if began_ns is None:
         return []
 
-    rows = [dict(row) for row in results.get("faults") or [] if row.get("did") and row.get("start_ns") is not None]
+    rows = [dict(row) for row in results.faults if row.get("did") and row.get("start_ns") is not None]
     return [(_plan_again(row, began_ns, config.duration_s), row) for row in rows]
 
 

@@ -34,7 +34,7 @@ def replay_run(
 ) -> RunReplay:
     """Execute a recorded run again, and compare the two. Raises InputError if the recorded run has not ended."""
     config = replayed(folder, trusted=trusted)
-    results = folder.results()
+    results = Recording(folder).results
     if not results:
         raise InputError(f"{folder.path} has no results: only a run that ended can be replayed")
     check_store(store)
@@ -55,12 +55,12 @@ def replay_run(
 
 def _add_message_triggers(folder: RunFolder, config: RunConfig) -> RunConfig | None:
     """Return the configuration with faults that wait for messages. None if the system does not support that."""
-    results = folder.results()
+    results = Recording(folder).results
     faults = []
     for fault, row in recorded_faults(config, results):
         triggered = None
         if fault.when is None:
-            triggered = with_nth_trigger(folder, fault, row, results.get("began_ns") or 0)
+            triggered = with_nth_trigger(folder, fault, row, results.began_ns or 0)
         faults.append(fault if triggered is None else triggered)
     if not any(fault.when for fault in faults):
         return None

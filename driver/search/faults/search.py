@@ -12,8 +12,8 @@ from pathlib import Path
 
 from msgspec import structs
 
-from raftmon.driver.analysis.anomalies.known_bugs import Symptoms
 from raftmon.driver.analysis.verdict.judge import explain_run
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.search.corpus import Corpus, Guide
 from raftmon.driver.search.engine.budget import Turn
@@ -31,7 +31,9 @@ from raftmon.driver.search.incidents import NOT_RECOVERED, SearchIncident
 from raftmon.driver.storage.config import StoredSettings, save_config
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.results import Results
+from raftmon.driver.storage.results_writer import save_results
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.oracle import Oracle
 from raftmon.driver.trials.pool import WorkerPool
 from raftmon.driver.trials.repeats import Policy
@@ -229,13 +231,14 @@ class FaultTriage(Triage[FaultCase, FaultTrialResult]):
         shrinker = Shrinker(stop=self.must_stop_shrinking)
         self.finding.case = shrinker.simplify(self.finding.case, self.search.simplify, still_fails)
 
-    def symptoms(self) -> list[Symptoms]:
-        """Return the symptoms that the diagnosis finds in the failed run."""
+    def recognize(self) -> str | None:
+        """Return the first known bug that the explanations of the failed run name, or None."""
         try:
             explanations = explain_run(RunFolder(self._failed_run))
         except InputError:  # an aborted trial has no history
-            return []
-        return [explanation.symptoms for explanation in explanations if explanation.known and explanation.symptoms]
+            return None
+        names = [bug.name for explanation in explanations if explanation.known for bug in explanation.known_bugs]
+        return names[0] if names else None
 
     def _config_of_repeat(self, case: FaultCase) -> RunConfig:
         """Return a run that is stored next to the saved trial."""
@@ -249,17 +252,13 @@ def _save_as_run(trial: FaultTrialResult, config: RunConfig, store: Path) -> Pat
     save_config(folder, structs.replace(trial.config, settings=StoredSettings(**config.to_json()), nodes={}))
     folder.history.write_bytes(trial.history)
 
-    checkers = {
-        name: {"valid": "invalid", "checker": name, "sentence": sentence} for name, sentence in trial.failing.items()
-    }
-    results = {
-        "valid": "invalid",
-        "sentences": list(trial.failing.values()),
-        "reasons": [],
-        "checkers": checkers,
-        "faults": trial.faults,
-        "began_ns": trial.began_ns,
-        "config": config.to_json(),
-    }
-    folder.save(RESULTS, results)
+    checkers = {name: Result(Valid.NO, name, sentence).to_row() for name, sentence in trial.failing.items()}
+    results = Results(
+        valid=Valid.NO,
+        checkers=checkers,
+        faults=list(map(dict, trial.faults)),
+        began_ns=trial.began_ns,
+        config=config.to_json(),
+    )
+    save_results(folder, results)
     return folder.path

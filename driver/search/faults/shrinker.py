@@ -22,8 +22,9 @@ from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES
 from raftmon.driver.search.engine.report import check_scenario_file
 from raftmon.driver.search.faults.recorded import recorded_faults, trigger_variants
 from raftmon.driver.search.faults.scenario_file import scenario_text, server_spec, steps_of
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.run_folder import RunFolder, check_store, find_run
-from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.driver.trials.campaign import dask_workers
 from raftmon.driver.trials.oracle import Oracle, failing_checkers
 from raftmon.driver.trials.repeats import Policy, Repeats
@@ -180,10 +181,10 @@ def shrink(
     folder: RunFolder, config: RunConfig, *, target: Path, minutes: float, trials: int, oracle: Oracle
 ) -> ShrinkResult:
     """Shrink a run, write the scenario, and run it ``trials`` times. Raises InputError if the run is not *invalid*."""
-    results = folder.results()
+    results = Recording(folder).results
     oracle.wanted = failing_checkers(results)
     if not oracle.wanted:
-        raise InputError(f"{folder.path} is {results.get('valid', 'no run')}: only a run that is invalid can be shrunk")
+        raise InputError(f"{folder.path} is {results.valid}: only a run that is invalid can be shrunk")
 
     began_s = time.monotonic()
     shrinker = Shrinker(stop=lambda: time.monotonic() - began_s > minutes * 60)
@@ -202,7 +203,7 @@ def shrink(
         oracle.say(f"the {minutes:g} minutes are over: the smallest that was found so far is taken")
 
     result.steps = steps_of(passes.config, passes.faults)
-    sentence = next(check["sentence"] for check in results["checkers"].values() if check["checker"] in oracle.wanted)
+    sentence = next(check.sentence for check in results.checkers.values() if check.checker in oracle.wanted)
     try:
         text = scenario_text(passes.config, passes.faults, result.checkers, sentence, str(folder.path), target.parent)
     except InputError as error:
@@ -237,7 +238,7 @@ class _ShrinkPasses:
     """Gives the parts of a run to the shrinker in turn. ``config`` and ``faults`` are the smallest run that failed."""
 
     def __init__(
-        self, folder: RunFolder, config: RunConfig, results: StoredResults, oracle: Oracle, shrinker: Shrinker
+        self, folder: RunFolder, config: RunConfig, results: Results, oracle: Oracle, shrinker: Shrinker
     ) -> None:
         self._folder = folder
         self._oracle = oracle

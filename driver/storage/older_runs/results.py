@@ -1,7 +1,12 @@
-"""The ``results.json`` of earlier releases."""
+"""The ``results.json`` and ``facts.json`` of earlier releases.
+
+This works on plain JSON, before it becomes a record. It passes over a part of the wrong type, which the conversion to
+the record then names.
+"""
 
 from __future__ import annotations
 
+import contextlib
 import math
 import re
 from collections import Counter
@@ -10,13 +15,6 @@ from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.storage.older_runs.counters import upgrade_counters
-from raftmon.driver.storage.stored_results import (
-    CheckerRow,
-    ExplanationRow,
-    NoteRow,
-    StoredResults,
-    parse_results,
-)
 from raftmon.setup.errors import InputError
 
 if TYPE_CHECKING:
@@ -46,38 +44,50 @@ _NOTE_TOPICS = {
 _LEADING_COUNT = re.compile(r"^\d{4,}(?= operations)")
 _NO_VIOLATION = re.compile(r"no Raft invariant violated in [\d,]+ messages; (.*?)(?:(?:; )?never at stake: .*)?")
 _REVISION = re.compile(r"\brevision (\d+)")
+_NOT_DECODED = "0 Raft messages decoded in {:,} packets: Raft's invariants were not checked"
 
 
-def upgrade_results(content: Mapping[str, Any]) -> StoredResults:
-    """Return the content of a ``results.json`` of any release as today's records. Nothing that it has is changed."""
-    if isinstance(faults := content.get("faults"), list):
-        content = {**content, "faults": [_upgrade_receipt(fault) for fault in faults]}
-    results = parse_results(content)
-    if monitor := results.get("monitor"):
-        results["monitor"] = upgrade_counters(monitor)
+def upgrade_results(content: Mapping[str, Any], read_history: Callable[[], History]) -> dict[str, Any]:
+    """Return the content of a ``results.json`` of any release with today's fields. ``content`` stays as it is."""
+    results = upgrade_facts(content, read_history)
+    if isinstance(stored := results.get("checkers"), dict):
+        results["checkers"] = {name: _upgrade_checker(name, row) for name, row in stored.items()}
 
-    checkers = results.get("checkers", {})
-    for name, row in checkers.items():
-        _upgrade_checker(name, row)
-    for explanation in results.get("explanations", ()):
-        _upgrade_explanation(explanation, checkers)
-    _upgrade_last_outage(results)
-    if "notes" not in results and (notes := _find_notes(results)):
-        results["notes"] = notes
+    if monitor := results.pop("monitor", None):  # it is null in a run without a monitor
+        results["monitor"] = upgrade_counters(monitor) if isinstance(monitor, dict) else monitor
+
+    checker_by_sentence = _index_sentences(results.get("checkers"))
+    _upgrade_rows(results, "explanations", lambda row: _upgrade_explanation(row, checker_by_sentence))
+    _upgrade_rows(results, "outages", lambda row: _upgrade_outage(row, results))
+    if "notes" not in results:
+        results["notes"] = _find_notes(results, checker_by_sentence)
     return results
 
 
-def upgrade_content(content: Mapping[str, Any], read_history: Callable[[], History]) -> dict[str, Any]:
-    """Return the content of a ``results.json`` or ``facts.json`` of any release with the fields of today's."""
-    results: dict[str, Any] = {**upgrade_results(content), **upgrade_exits(content)}
-    results |= upgrade_results(content)
-    for outage in results.get("outages", ()):
-        outage.setdefault("at_least", False)
-        outage.setdefault("during", {})
-    match results.get("final_reads"):
-        case {"wanted": int(wanted), "made": int(made)} as reads if reads.get("unread") is None:
-            reads["unread"] = _count_unread_keys(wanted, made, read_history)
-    return results
+def upgrade_facts(content: Mapping[str, Any], read_history: Callable[[], History]) -> dict[str, Any]:
+    """Return the content of a ``facts.json`` of any release with today's fields. ``content`` stays as it is."""
+    facts = dict(content)
+    _upgrade_rows(facts, "faults", _upgrade_receipt)
+    if "exits" not in facts and "stayed_down" in facts:  # the other ends were not recorded
+        facts["exits"] = facts["stayed_down"]
+        usual = {"exit_code": None, "how": "by itself", "grace_s": 0.0, "stayed_down": True}
+        _upgrade_rows(facts, "exits", lambda row: usual | row)
+    match facts.get("final_reads"):
+        case {"wanted": int(wanted), "made": int(made), **others} if others.get("unread") is None:
+            facts["final_reads"] = facts["final_reads"] | {"unread": _count_unread_keys(wanted, made, read_history)}
+    return facts
+
+
+def _upgrade_rows(content: dict[str, Any], name: str, upgrade: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
+    if isinstance(rows := content.get(name), list):
+        content[name] = [upgrade(row) if isinstance(row, dict) else row for row in rows]
+
+
+def _upgrade_receipt(fault: dict[str, Any]) -> dict[str, Any]:
+    """The first releases had the verdict of a receipt as a text, and its evidence beside it."""
+    if not isinstance(fault.get("receipt"), str):
+        return fault
+    return fault | {"receipt": {"verdict": fault["receipt"], "sentence": fault.get("shown_by") or ""}}
 
 
 def _count_unread_keys(wanted: int, made: int, read_history: Callable[[], History]) -> int:
@@ -98,53 +108,43 @@ def _count_unread_keys(wanted: int, made: int, read_history: Callable[[], Histor
     return wanted - len(answered)
 
 
-def upgrade_exits(facts: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a run's facts with ``exits``. Earlier releases recorded only those after which a program stayed down."""
-    if "exits" in facts:
-        return facts
-    usual = {"exit_code": None, "how": "by itself", "grace_s": 0.0, "stayed_down": True}
-    return {**facts, "exits": [{**usual, **row} for row in facts.get("stayed_down") or ()]}
-
-
-def _upgrade_last_outage(results: StoredResults) -> None:
+def _upgrade_outage(outage: dict[str, Any], results: Mapping[str, Any]) -> dict[str, Any]:
     """Earlier releases did not mark the outage that ends with the clients' work."""
-    outages = results.get("outages")
-    began_ns = results.get("began_ns")
-    ended_ns = results.get("ended_ns")
-    if not outages or "at_least" in outages[-1] or began_ns is None or ended_ns is None:
-        return
-    last = outages[-1]
-    work_s = min((ended_ns - began_ns) / 1e9, results.get("config", {}).get("duration_s") or math.inf)
-    if abs(last.get("start_s", 0) + last.get("ms", 0) / 1000 - work_s) <= _ROUNDING_S:
-        results["outages"] = [*outages[:-1], {**last, "at_least": True}]
+    if "at_least" in outage:
+        return {"during": {}, **outage}
+
+    at_least = False
+    with contextlib.suppress(KeyError, TypeError, AttributeError):  # the run did not get that far
+        duration_s = results.get("config", {}).get("duration_s") or math.inf
+        work_s = min((results["ended_ns"] - results["began_ns"]) / 1e9, duration_s)
+        at_least = abs(outage["start_s"] + outage["ms"] / 1000 - work_s) <= _ROUNDING_S
+    return {"during": {}, "at_least": at_least, **outage}
 
 
-def _upgrade_receipt(fault: Any) -> Any:
-    """The first releases had the verdict of a receipt as a text, and its evidence beside it."""
-    if not isinstance(fault, dict) or not isinstance(fault.get("receipt"), str):
-        return fault
-    return {**fault, "receipt": {"verdict": fault["receipt"], "sentence": fault.get("shown_by") or ""}}
-
-
-def _upgrade_checker(name: str, row: CheckerRow) -> None:
+def _upgrade_checker(name: str, stored: Any) -> Any:
     """Add the fields that a row has only inside its sentence."""
-    verdict = row.setdefault("valid", "unknown")
-    sentence = row.setdefault("sentence", "")
-    details = row.setdefault("details", {})
-    row.setdefault("checker", name)
-    if {"text", "remedy", "extent", "advice"} <= row.keys():
-        return
+    if not isinstance(stored, dict):
+        return stored
+    row = {"checker": name, "valid": "unknown", **stored}
+    sentence = row.get("sentence")
+    details = row.get("details", {})
+    if {"text", "remedy", "extent", "advice"} <= row.keys() or not isinstance(sentence, str):
+        return row
 
     row.setdefault("advice", [kind for kind, pattern in _ADVICE_BY_WORDING.items() if re.search(pattern, sentence)])
-    parts = _split_sentence(sentence, verdict)
+    parts = _split_sentence(sentence, row["valid"])
     row["text"] = _LEADING_COUNT.sub(lambda count: f"{int(count[0]):,}", parts["text"])
     row["remedy"] = parts["remedy"] or ""
     row["extent"] = parts["extent"] or ""
+    if not isinstance(details, dict):
+        return row
 
     if name == "invariants" and (passed := _NO_VIOLATION.fullmatch(row["text"])) and passed[1]:
-        details.setdefault("caveats", [passed[1]])
-    if name in ("watch", "kubernetes") and isinstance(details.get("examples"), list):
-        details["examples"] = [_upgrade_watch_finding(example) for example in details["examples"]]
+        row["details"] = {"caveats": [passed[1]], **details}
+    if name in ("watch", "kubernetes"):
+        row["details"] = dict(details)
+        _upgrade_rows(row["details"], "examples", _upgrade_watch_finding)
+    return row
 
 
 def _split_sentence(sentence: str, verdict: str) -> re.Match[str]:
@@ -153,33 +153,45 @@ def _split_sentence(sentence: str, verdict: str) -> re.Match[str]:
     return parts
 
 
-def _upgrade_watch_finding(example: Any) -> Any:
-    if isinstance(example, dict) and (revision := _REVISION.search(str(example.get("sentence")))):
-        return {"revision": int(revision[1]), **example}
-    return example
+def _upgrade_watch_finding(example: dict[str, Any]) -> dict[str, Any]:
+    revision = _REVISION.search(str(example.get("sentence")))
+    return {"revision": int(revision[1]), **example} if revision else example
 
 
-def _upgrade_explanation(explanation: ExplanationRow, checkers: Mapping[str, CheckerRow]) -> None:
+def _index_sentences(checkers: Any) -> dict[str, str]:
+    """Return the name of the first checker with each sentence."""
+    checker_by_sentence: dict[str, str] = {}
+    for name, row in checkers.items() if isinstance(checkers, dict) else ():
+        if isinstance(row, dict):
+            checker_by_sentence.setdefault(str(row.get("sentence")), name)
+    return checker_by_sentence
+
+
+def _upgrade_explanation(explanation: dict[str, Any], checker_by_sentence: Mapping[str, str]) -> dict[str, Any]:
     """Name an explanation's checker, and add the fields that it has only inside its lines."""
-    anomaly = explanation.setdefault("anomaly", "")
-    blame = explanation.setdefault("blame", "")
-    wire = explanation.setdefault("wire", [])
-    finder = next((row for row in checkers.values() if row["sentence"] == anomaly), None)
-
-    explanation.setdefault("checker", finder["checker"] if finder else "")
-    explanation.setdefault("finding", _split_sentence(anomaly, "invalid")["text"])
-    explanation.setdefault("rule_only", blame.startswith("a server broke a rule of Raft"))
-    explanation.setdefault("messages", [line for line in wire if line.startswith("Msg")])
-    explanation.setdefault("known", "")
-    explanation.setdefault("known_bugs", [])
+    anomaly = str(explanation.get("anomaly", ""))
+    wire = explanation.get("wire")
+    return {
+        "checker": checker_by_sentence.get(anomaly, ""),
+        "finding": _split_sentence(anomaly, "invalid")["text"],
+        "rule_only": str(explanation.get("blame")).startswith("a server broke a rule of Raft"),
+        "messages": [line for line in wire if str(line).startswith("Msg")] if isinstance(wire, list) else [],
+        **explanation,
+    }
 
 
-def _find_notes(results: StoredResults) -> list[NoteRow]:
+def _find_notes(results: Mapping[str, Any], checker_by_sentence: Mapping[str, str]) -> list[dict[str, str]]:
     """Return the sentences of a run that are not those of its checkers, each with its topic."""
-    of_checkers = {row["sentence"] for row in results.get("checkers", {}).values()}
+    sentences = results.get("sentences")
     notes = []
-    for sentence in results.get("sentences", ()):
-        if sentence not in of_checkers:
+    for sentence in sentences if isinstance(sentences, list) else ():
+        if isinstance(sentence, str) and sentence not in checker_by_sentence:
             topic = next((topic for pattern, topic in _NOTE_TOPICS.items() if re.match(pattern, sentence)), "note")
-            notes.append(NoteRow(topic=topic, text=sentence))
+            notes.append({"topic": topic, "text": sentence})
+
+    # The first releases did not say that they had decoded nothing.
+    mentions_raft = "invariants" in checker_by_sentence.values() or any(note["topic"] == "Raft" for note in notes)
+    match results.get("monitor"):
+        case {"recorder": {"packets": int(packets), "sinks": {"messages": {"messages": 0}}}} if not mentions_raft:
+            notes.append({"topic": "Raft", "text": _NOT_DECODED.format(packets)})
     return notes

@@ -6,11 +6,11 @@ import pytest
 
 from raftmon.checkers import History, Operation, Outcome, Result, Valid, check_safely, checkers_for_history
 from raftmon.driver.checkers.advice import SAID, Advice, what_to_do
-from raftmon.driver.storage.older_runs.results import upgrade_results
+from tests.support.results import make_results
 
 
 def read_advice(row):
-    return Result.from_json(upgrade_results({"checkers": {"mine": row}})["checkers"]["mine"]).advice
+    return Result.from_json(make_results({"checkers": {"mine": row}})["checkers"]["mine"]).advice
 
 
 @pytest.mark.parametrize(

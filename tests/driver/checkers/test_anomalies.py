@@ -10,6 +10,7 @@ from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from tests.support.results import make_results
 
 MS = 1_000_000
 
@@ -74,13 +75,13 @@ def test_the_picture_marks_only_the_offender():
 def test_a_checker_repeats_another_only_if_it_found_nothing_else(findings, is_repeat):
     rows = {"register": STALE, "wire": find_in_log(*findings)}
     assert find_repeats(rows) == ({"wire": "register"} if is_repeat else {})
-    lines = list_conclusions({"valid": "invalid", "checkers": rows})
+    lines = list_conclusions(make_results({"valid": "invalid", "checkers": rows}))
     assert [line.label for line in lines] == (["history"] if is_repeat else ["history", "log"])
 
 
 def test_the_verdict_keeps_the_count_of_a_repeating_checker():
     rows = {"register": STALE, "wire": find_in_log(("stale-read", READ), ("stale-read", OTHER_READ))}
-    (line,) = list_conclusions({"valid": "invalid", "checkers": rows})
+    (line,) = list_conclusions(make_results({"valid": "invalid", "checkers": rows}))
     assert line.text.endswith("29 ms earlier; the log shows 2 such cases")
 
 

@@ -6,7 +6,6 @@ import orjson
 import pytest
 from rich.console import Console
 
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.assumptions import EMPTY, FIDELITY, NOT_EMPTY, SUCCEEDED, UNIQUE, Assumptions
@@ -14,6 +13,7 @@ from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.histories.history import MONOTONIC, ONE_IN_FLIGHT, READABLE
 from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS
 from tests.support.counters import make_counters

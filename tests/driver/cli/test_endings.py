@@ -10,6 +10,7 @@ import pytest
 from raftmon.driver.storage.run_folder import find_run
 from raftmon.testing import eventually
 from tests.support.command_line import command_line
+from tests.support.results import read_results
 from tests.support.terminal import CTRL_C, Terminal
 
 pytestmark = pytest.mark.slow
@@ -36,7 +37,7 @@ def test_ctrl_c_shows_a_verdict_on_the_terminal(tmp_path, pipe):
 
     assert "Ctrl-C again aborts it" in terminal.words
     assert "the run was interrupted" in terminal.words
-    assert find_run(None, tmp_path / "store").results()["checkers"]
+    assert read_results(find_run(None, tmp_path / "store"))["checkers"]
 
 
 def test_a_closed_pipe_changes_no_exit_status(tmp_path):

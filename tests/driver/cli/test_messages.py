@@ -13,11 +13,12 @@ import pytest
 
 from raftmon.driver.analysis.messages.formatting import format_context
 from raftmon.driver.analysis.report.inspection import build_inspection
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.cli import main
 from raftmon.driver.cli.message_statistics import print_statistics
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import RunFacts
+from raftmon.driver.storage.results_writer import format_results
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.events import NodeKilled
@@ -215,7 +216,7 @@ def test_an_outage_is_as_long_in_the_timeline_as_in_the_verdict(
     (folder / "history.jsonl").write_text("\n".join(lines))
     results = judge_run(RunFolder(folder), RunFacts(began_ns=began, ended_ns=began + 2810 * 10**6))
     assert [(one["start_s"], one["ms"]) for one in results.outages] == [(0.0, 800.0), (0.81, 1190.0)]
-    (folder / "results.json").write_text(json.dumps(results.to_json()))
+    (folder / "results.json").write_text(json.dumps(format_results(results)))
     assert main(["timeline", str(folder)]) == 0
     text = capsys.readouterr().out
     assert "+0.800 s  clients the whole cluster served no client for 800 ms" in text

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from raftmon.driver.analysis.report.timeline import _bin_operations
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.histories.outages import answer_times
 from raftmon.driver.scenarios.experiments.published import successes
+from raftmon.driver.storage.results import RunFacts
 from tests.driver.analysis.results.test_outages import list_outages
 
 STEP_NS = 200_000_000

@@ -5,12 +5,13 @@ from types import SimpleNamespace
 
 import psutil
 
-from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run import run, runner
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.storage import run_folder
 from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.results import Results
+from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import FACTS, RESULTS, find_run
 
 
@@ -114,7 +115,7 @@ class SimulatedRun:
         self.began_ns = begin_ns
 
     def work(self, done_s, whole_s, stats):
-        self.progress.append((round(done_s, 1), whole_s, stats["ok"]))
+        self.progress.append((round(done_s, 1), whole_s, stats.ok))
         if len(self.progress) == 1:
             self._reach("first progress")
 
@@ -129,8 +130,8 @@ class SimulatedRun:
 
     def _conclude(self, folder, facts, _log, **_options):
         self._reach("judging")
-        results = Results(Valid.YES, facts)
-        folder.save(RESULTS, results.to_json())
+        results = Results(**facts.list_facts(), valid=Valid.YES)
+        save_results(folder, results)
         (folder.path / FACTS).unlink()
         self._reach("writing the report")
         return results

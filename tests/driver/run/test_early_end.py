@@ -4,13 +4,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.run.cluster import disk_space
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from tests.stored.samples import unpacked
+from tests.support.results import make_results, read_results
 
 
 @pytest.mark.parametrize(
@@ -25,7 +26,7 @@ def test_the_growth_is_warned_of_once_and_ends_nothing(simulated_run, monkeypatc
     simulated_run.free_mb = free_mb
     simulated_run.at["first progress"] = record_20_mb
 
-    facts = simulated_run.execute(duration_s=120).facts
+    facts = simulated_run.execute(duration_s=120)
 
     assert len(simulated_run.messages) == len(needs)
     assert all(need in warning for need, warning in zip(needs, simulated_run.messages, strict=True))
@@ -36,7 +37,7 @@ def test_the_growth_is_warned_of_once_and_ends_nothing(simulated_run, monkeypatc
 def test_a_nearly_full_disk_ends_the_work_and_the_usual_phases_follow(simulated_run):
     simulated_run.at["first progress"] = lambda: setattr(simulated_run, "free_mb", 5)
 
-    facts = simulated_run.execute(duration_s=120).facts
+    facts = simulated_run.execute(duration_s=120)
 
     assert facts.out_of_space
     assert simulated_run.messages == ["finishing early, because only 5.0 MB are free on the disk"]
@@ -71,7 +72,7 @@ def test_the_results_say_what_an_early_end_left_out(tmp_path, ending, verdict, w
     (path,) = (unpacked("fff93d7", tmp_path) / "etcd-kill").iterdir()
     folder = RunFolder(path)
 
-    results = judge_run(folder, RunFacts.from_json(folder.results() | ending))
+    results = judge_run(folder, RunFacts(**make_results(read_results(folder) | ending).list_facts()))
 
     assert results.valid == verdict
     assert sum(words in sentence for sentence in [*results.reasons, *results.sentences, *results.warnings]) == 1

@@ -7,7 +7,6 @@ import sys
 
 import pytest
 
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.cli import main
 from raftmon.driver.cli.run import parser
 from raftmon.driver.cli.run_options import config_of
@@ -16,6 +15,7 @@ from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import options_of
+from raftmon.driver.storage.results import RunFacts
 from raftmon.monitor.recorder.message_sink import MessageSink
 from raftmon.monitor.recorder.pipe import RecordedPacket
 from raftmon.setup.topology import Link

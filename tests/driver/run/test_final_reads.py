@@ -8,7 +8,6 @@ import pytest
 
 from raftmon.adapters.base import Definite
 from raftmon.adapters.file_check import FileReport
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.verdict.final_reads import last_reads_result
 from raftmon.driver.checkers.kafka import Kafka
 from raftmon.driver.histories.event_writer import EventWriter
@@ -17,6 +16,7 @@ from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run import final_reads
 from raftmon.driver.run.final_reads import read_back
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.workloads.base import Call
 from raftmon.driver.workloads.deliveries import LogWorkload
 from raftmon.setup.topology import Topology

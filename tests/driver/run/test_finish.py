@@ -6,13 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.cli import main
 from raftmon.driver.run import finish, interruption
 from raftmon.driver.run.interruption import Interruption
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import CONFIG, FACTS, RESULTS, RunFolder
 from raftmon.setup.util.eventlog import open_event_log
 from tests.stored.samples import unpacked
+from tests.support.results import read_results
 
 pytestmark = pytest.mark.slow
 FORMAT_1 = Path(__file__).parents[2] / "stored" / "formats" / "facts-1.json"
@@ -42,7 +44,7 @@ def test_the_verdict_stands_whatever_happens_to_the_report(folder, monkeypatch, 
             signal.raise_signal(signal.SIGINT)
             threading.Event().wait(600)
 
-    facts = RunFacts.from_json(folder.results())
+    facts = Recording(folder).facts
     monkeypatch.setattr(finish, "write_report", write_report)
     monkeypatch.setattr(finish, "_EXIT_S", 600)
     monkeypatch.setattr(interruption, "find_terminal", lambda: None)
@@ -51,7 +53,7 @@ def test_the_verdict_stands_whatever_happens_to_the_report(folder, monkeypatch, 
         signals.defer()
         results = finish.conclude(folder, facts, open_event_log(folder.events, "driver"), keep_data=True)
 
-    assert results.valid.value == folder.results()["valid"] == "valid"
+    assert results.valid.value == read_results(folder)["valid"] == "valid"
     assert any("the report was not written" in warning for warning in results.warnings) == (ending != "none")
 
 
@@ -59,7 +61,7 @@ def test_check_finishes_the_judging_from_the_saved_facts(unjudged, capsys):
     assert main(["check", str(unjudged.path)]) == 1
 
     assert "ended by itself" in capsys.readouterr().out
-    assert unjudged.results()["checkers"]["recovery"]["valid"] == "invalid"
+    assert read_results(unjudged)["checkers"]["recovery"]["valid"] == "invalid"
     assert (unjudged.path / "report.html").exists()
     assert not (unjudged.path / FACTS).exists()
 

@@ -3,7 +3,6 @@ from __future__ import annotations
 import signal
 import threading
 from functools import partial
-from typing import Any
 
 import orjson
 import pytest
@@ -12,6 +11,7 @@ from raftmon.driver.run import interruption, runner
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.interruption import Interruption, end_as_by_ctrl_c, get_interruption
 from raftmon.driver.run.runner import execute, prompting
+from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.run_folder import FACTS
 from tests.driver.run.cluster.simulation import read_events
 
@@ -36,7 +36,7 @@ class Interrupting:
     def event(self, text: str) -> None: ...
     def began(self, begin_ns: int) -> None: ...
 
-    def work(self, done_s: float, whole_s: float, stats: dict[str, Any]) -> None:
+    def work(self, done_s: float, whole_s: float, stats: FleetStats) -> None:
         self._maybe("work")
 
 
@@ -46,10 +46,10 @@ CONFIG = RunConfig(system="memory", duration_s=5.0, faults="none", seed="1")
 @pytest.mark.slow
 def test_an_interrupted_run_ends_early_and_is_never_valid(tmp_path):
     folder, results = execute(CONFIG, tmp_path, Interrupting("work"))
-    assert results.facts.interrupted is True
+    assert results.interrupted is True
     assert results.valid.value == "unknown"
     assert any("interrupted" in reason for reason in results.reasons)
-    assert results.facts.ended_ns - results.facts.began_ns < 4e9
+    assert results.ended_ns - results.began_ns < 4e9
     assert orjson.loads((folder.path / "results.json").read_bytes())["interrupted"] is True
 
 
@@ -82,7 +82,7 @@ def test_ctrl_c_skips_no_phase_sets_no_deadline_and_counts_only_if_it_cuts_the_w
         "heal faults within 60 s": lambda: deadlines.append(get_interruption().deadline_s),
     }
 
-    facts = simulated_run.execute(duration_s=2).facts
+    facts = simulated_run.execute(duration_s=2)
 
     assert [step for step in simulated_run.steps if step in AFTER_WORK] == AFTER_WORK
     assert (facts.interrupted, facts.health_after, deadlines) == (phase in WORK, True, [None])
@@ -101,7 +101,7 @@ def test_before_a_deadline_a_step_that_waits_is_cut_short_and_the_run_is_judged(
     monkeypatch.setattr(runner, "VERDICT_S", 599.9)
     simulated_run.at[phase] = interrupt_and_wait
 
-    facts = simulated_run.execute().facts
+    facts = simulated_run.execute()
 
     assert (facts.interrupted, facts.running) == (True, None)
     assert facts.ended_ns is not None
@@ -151,7 +151,7 @@ def test_a_session_that_sigterm_ends_counts_as_interrupted(simulated_run, monkey
     request.addfinalizer(lambda: signal.signal(signal.SIGTERM, previous_handler))
     monkeypatch.setattr(runner, "Interruption", partial(Interruption, end_s=600))
 
-    assert simulated_run.execute(interact).facts.interrupted
+    assert simulated_run.execute(interact).interrupted
 
 
 def test_sigterm_and_sighup_end_a_run_as_ctrl_c_does_but_nohup_holds():

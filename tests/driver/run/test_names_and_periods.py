@@ -13,6 +13,7 @@ from raftmon.setup.util.events import PacketsFlushed
 from tests.driver.analysis.report.test_web import in_node
 from tests.driver.testing.test_plugin import run_pytest
 from tests.support.command_line import raftmon
+from tests.support.results import read_results
 
 pytestmark = [pytest.mark.servers, pytest.mark.sandbox, pytest.mark.xdist_group("names_and_periods")]
 
@@ -57,7 +58,7 @@ def test_a_fault_keeps_its_rule_apart_from_a_users_rule_of_the_same_name(own_run
     assert counters["rules"]["dead-n3-2"]["hits"] > 0
     assert "dead-n3" not in counters["rule_owners"]
     assert counters["rule_owners"]["dead-n3-2"] == "fault"
-    assert "rule dead-n3 matched nothing" in own_run.results()["checkers"]["experiment"]["text"]
+    assert "rule dead-n3 matched nothing" in read_results(own_run)["checkers"]["experiment"]["text"]
 
 
 def judge_with_names(folder, names):
@@ -69,7 +70,7 @@ def judge_with_names(folder, names):
         options += ["--rules", folder / f"{name}.py", "--rule", f"{name}1: n1->n2 port 9999 drop"]
     done, run_folder = run(folder / "store", "--fault", "none", "-v", *options)
 
-    results = run_folder.results()
+    results = read_results(run_folder)
     summary = done.stdout + done.stderr
     experiment = results["checkers"]["experiment"]
     return {

@@ -17,6 +17,7 @@ from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.runner import execute
 from raftmon.driver.run.spec import ClusterSpec
+from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.setup.errors import InputError, RaftmonError
@@ -36,7 +37,7 @@ class Quiet:
     def phase(self, text: str) -> None: ...
     def event(self, text: str) -> None: ...
     def began(self, begin_ns: int) -> None: ...
-    def work(self, done_s: float, whole_s: float, stats: dict[str, Any]) -> None: ...
+    def work(self, done_s: float, whole_s: float, stats: FleetStats) -> None: ...
 
 
 def config(**changes: Any) -> RunConfig:
@@ -117,7 +118,7 @@ def test_every_peer_packet_on_the_veths_is_in_packets_pcapng_and_nothing_else_is
 def test_a_run_without_faults_disturbs_nothing(tmp_path: Path):
     _, results = execute(config(), tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
-    assert results.facts.leader_before == results.facts.leader_after is not None
+    assert results.leader_before == results.leader_after is not None
     counters = results.monitor
     assert counters["queue_kernel_dropped"] == counters["queue_user_dropped"] == counters["truncated"] == 0
     assert counters["recorder"]["packets"] == counters["packets"] > 0
@@ -139,13 +140,13 @@ def test_faults_are_done_and_healed_and_the_verdict_stands(tmp_path: Path):
     settings = config(faults=faults, duration_s=4.5, rate=RATE, clients=6, client_hosts=2)
     folder, results = execute(settings, tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
-    cut, kill = results.facts.faults
+    cut, kill = results.faults
     assert cut["did"].startswith("cut n")
     assert kill["did"].startswith("killed n")
-    assert all(fault["health_before"] and fault["health_after"] for fault in results.facts.faults)
-    assert results.facts.leader_after.term > results.facts.leader_before.term
+    assert all(fault["health_before"] and fault["health_after"] for fault in results.faults)
+    assert results.leader_after.term > results.leader_before.term
     said = [event for event in map(orjson.loads, folder.events.read_bytes().splitlines()) if event["event"] == "status"]
-    assert [event["node"] for event in said if event["role"] == "leader"][-1] == results.facts.leader_after.leader
+    assert [event["node"] for event in said if event["role"] == "leader"][-1] == results.leader_after.leader
     assert (folder.path / "nodes" / kill["nodes"][0] / "stdout.log").read_text().count("--- start") == 2
 
 

@@ -7,10 +7,10 @@ from unittest.mock import Mock
 import pytest
 
 from raftmon.adapters.hooks import SURVIVES
-from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.run import runner
 from raftmon.driver.run.progress import STOPPING, STOPPING_AND_DECODING
 from raftmon.driver.run.run import Run
+from raftmon.driver.storage.results import NO_FINAL_READS
 from raftmon.driver.storage.run_folder import CONFIG, STORES, json_lines
 from raftmon.monitor.rules.actions.kinds import Kill
 from tests.driver.run.cluster.simulation import CRASH, NODES, read_events
@@ -48,7 +48,7 @@ def test_a_run_goes_through_its_phases_in_order(simulation, simulated_run):
 def test_clients_faults_and_screen_share_second_zero(simulation, simulated_run):
     zero_ns = simulation.time.monotonic_ns() + 100_000_000
 
-    facts = simulated_run.execute(duration_s=1.5).facts
+    facts = simulated_run.execute(duration_s=1.5)
 
     assert facts.began_ns == simulated_run.began_ns == simulation.monitor.began_ns == zero_ns
     assert simulated_run.fleet.began == (zero_ns, 1.5)
@@ -59,12 +59,12 @@ def test_clients_faults_and_screen_share_second_zero(simulation, simulated_run):
 def test_the_verdict_gets_the_final_state_of_clients_and_nodes(simulation, simulated_run):
     simulation.system.hash_at = lambda *_: (77, 4)
 
-    facts = simulated_run.execute().facts
+    facts = simulated_run.execute()
 
     assert (facts.health_before, facts.health_after, facts.interrupted) == (True, True, False)
     assert facts.clients["ok"] == 9
     assert facts.running == NODES
-    assert facts.final_reads != FinalReads()
+    assert facts.final_reads != NO_FINAL_READS
     assert {event["node"] for event in json_lines(simulated_run.folder.history) if "node" in event} == set(NODES)
     assert (simulated_run.folder.path / STORES).exists()
 
@@ -89,7 +89,7 @@ def test_the_plan_and_what_the_adapter_declares_are_saved_before_the_start(simul
 
 
 def test_a_fault_that_outlasts_the_work_is_announced_healed_and_recorded(simulated_run):
-    facts = simulated_run.execute(faults="kill-leader@0.5s..9s").facts
+    facts = simulated_run.execute(faults="kill-leader@0.5s..9s")
 
     assert simulated_run.messages[0].startswith("kill-leader will be cut short")
     assert "healing" in simulated_run.steps
@@ -127,7 +127,7 @@ def test_a_crash_is_shown_at_once_and_reaches_the_verdict(simulation, simulated_
     simulated_run.at[step] = lambda: simulation.crash("n3")
     simulated_run.at["stopping clients"] = lambda: shown_at_work.extend(simulated_run.messages)
 
-    facts = simulated_run.execute().facts
+    facts = simulated_run.execute()
 
     (death,) = facts.deaths
     assert death.startswith(f"n3 ended by itself, with exit code {-CRASH}")
@@ -144,7 +144,7 @@ def test_a_node_that_a_rule_killed_is_restarted_and_awaited(simulation, simulate
 
     simulated_run.at["first progress"] = kill_by_rule
 
-    facts = simulated_run.execute(duration_s=5).facts
+    facts = simulated_run.execute(duration_s=5)
 
     assert simulated_run.messages[0].startswith("n3 killed by rule mine")
     assert simulated_run.messages[1:] == ["waiting for n3 to serve, for at most 20 s"]
@@ -154,7 +154,7 @@ def test_a_node_that_a_rule_killed_is_restarted_and_awaited(simulation, simulate
 def test_the_rules_are_lifted_for_the_final_reads_and_the_nodes_get_time_to_reconnect(simulation, simulated_run):
     simulated_run.at["working"] = lambda: simulation.system.ready_at_s.update(n2=10)
 
-    facts = simulated_run.execute(rules=RULES).facts
+    facts = simulated_run.execute(rules=RULES)
 
     assert facts.lifted_rules == ["mine"]
     assert simulated_run.messages == [
@@ -180,7 +180,7 @@ def test_a_rule_that_blocked_the_start_is_restored_once_the_clients_are_connecte
 def test_the_cluster_has_the_start_timeout_to_recover(simulation, simulated_run, recovers_at_s, is_healthy):
     simulated_run.at["working"] = lambda: simulation.system.ready_at_s.update(n1=recovers_at_s, n2=recovers_at_s)
 
-    facts = simulated_run.execute().facts
+    facts = simulated_run.execute()
 
     assert (facts.health_before, facts.health_after) == (True, is_healthy)
     assert simulated_run.messages == ["no quorum answers; waiting for it, for at most 20 s"]
@@ -193,7 +193,7 @@ def test_a_late_leader_is_awaited_and_logged_if_it_is_new(simulation, simulated_
 
     simulated_run.at["final reads"] = lambda: setattr(simulation.system, "leadership", elect_late)
 
-    facts = simulated_run.execute().facts
+    facts = simulated_run.execute()
 
     assert (facts.leader_before.leader, facts.leader_after.leader) == ("n1", last_leader)
     statuses = read_events(simulated_run.folder, "status")
@@ -237,7 +237,7 @@ def test_an_interactive_run_has_no_clients_and_records_what_the_user_did(simulat
             run.cluster.kill("n2")
         run.facts.running = simulation.list_running()
 
-    facts = simulated_run.execute(interact).facts
+    facts = simulated_run.execute(interact)
 
     assert simulated_run.steps == [
         "starting the cluster",

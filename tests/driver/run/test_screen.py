@@ -7,13 +7,13 @@ from typing import Any
 
 from rich.console import Console
 
-from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.run import screen as screen_module
 from raftmon.driver.run.progress import PHASES
 from raftmon.driver.run.screen import RunScreen
 from tests.support.counters import make_counters
+from tests.support.results import make_results
 
 MONITOR = {"packets": 1200, "truncated": 3, "dropped": 5, "queue_kernel_dropped": 2, "queue_user_dropped": 1}
 RESULTS = {"valid": "valid", "sentences": [], "monitor": {**MONITOR, "own_time_us": {"p50": 5.2, "p99": 90.0}}}
@@ -25,7 +25,7 @@ def shown(results: dict[str, Any] = RESULTS, **monitor: Any) -> str:
         results = {**results, "monitor": {**results["monitor"], **monitor}}
     console = Console(width=300)
     with console.capture() as captured:
-        console.print(box(Results.from_json(results), "store/run", verbose=True))
+        console.print(box(make_results(results), "store/run", verbose=True))
     return captured.get()
 
 

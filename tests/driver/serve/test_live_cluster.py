@@ -15,6 +15,7 @@ from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.setup.util.waiting import eventually
 from tests.support.browsing import browser, serious
 from tests.support.command_line import command_line, raftmon
+from tests.support.results import read_results
 
 __all__ = ["browser"]
 
@@ -217,7 +218,7 @@ def test_failovers_by_keyboard_and_mouse_end_in_a_report_that_names_them(live):
     report.wait_for_function("() => window.raftmonStory !== undefined")
     assert report.evaluate("0 < raftmonStory.story.workload_end && makeEndingRow(raftmonStory).height > 0")
 
-    incidents = [each for each in live.folder.results()["incidents"] if each["node"] is None]
+    incidents = [each for each in read_results(live.folder)["incidents"] if each["node"] is None]
     causes = [cause for each in incidents for cause in each["causes"]]
     assert f"rule kill-{killed}" in causes
     assert any(cause.startswith("rule cut-") for cause in causes)

@@ -10,9 +10,9 @@ import pytest
 
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
-from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder, list_runs
 from tests.stored.samples import RELEASES, unpacked
+from tests.support.results import make_results, read_results
 from tests.support.shared import SHARED
 from tests.support.verdicts import assert_verdict_everywhere
 
@@ -20,7 +20,7 @@ EXTENT = "16128 operations judged, 3 indefinite, 0 passed over"
 
 
 def upgrade_checker(name, verdict, sentence):
-    return upgrade_results({"checkers": {name: {"valid": verdict, "sentence": sentence}}})["checkers"][name]
+    return make_results({"checkers": {name: {"valid": verdict, "sentence": sentence}}})["checkers"][name]
 
 
 def test_an_old_sentence_is_taken_apart_and_stays():
@@ -45,7 +45,7 @@ def test_an_old_verdict_on_raft_keeps_its_caveats(rest, caveats):
 
 def test_old_explanations_notes_and_receipts_get_their_fields():
     stale = f"invalid: a read was stale ({EXTENT})"
-    results = upgrade_results(
+    results = make_results(
         {
             "sentences": [stale, "last reads: n1 answered 1 of 5"],
             "checkers": {"register": {"valid": "invalid", "sentence": stale}},
@@ -64,7 +64,7 @@ def test_the_words_of_a_new_result_are_not_interpreted():
     text = f"the value was 'x. What to do: y' ({EXTENT})"
     result = with_extent(Result(Valid.NO, "mine", f"invalid: {text}").with_advice("look"), Extent(2, 0, 0))
     assert result.sentence == f"invalid: {text}. What to do: look (2 operations checked, 0 indefinite, 0 skipped)"
-    stored = Result.from_json(upgrade_results({"checkers": {"mine": result.as_json()}})["checkers"]["mine"])
+    stored = Result.from_json(make_results({"checkers": {"mine": result.as_json()}})["checkers"]["mine"])
     assert (stored.text, stored.remedy, stored.sentence) == (text, "look", result.sentence)
 
 
@@ -78,9 +78,9 @@ def test_a_checker_of_a_user_reads_the_sentence_that_it_wrote():
 
 def test_fields_of_a_wrong_type_are_left_out_and_unknown_ones_stay(tmp_path):
     folder = RunFolder(tmp_path)
-    assert folder.results() == {}
+    assert read_results(folder) == {}
     folder.save(RESULTS, {"valid": 3, "began_ns": "x", "faults": [7, {"name": "a", "stop_ns": []}], "newer": [1]})
-    assert folder.results() == {"faults": [{"name": "a"}], "newer": [1]}
+    assert read_results(folder) == {"faults": [{"name": "a"}], "newer": [1]}
 
 
 def assert_runs_keep_their_verdicts(store):

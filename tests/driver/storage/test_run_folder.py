@@ -14,6 +14,7 @@ import pytest
 from raftmon.driver.cli import main
 from raftmon.driver.storage.run_folder import CONFIG, LIVE, MARK, RunFolder, check_name, find_run, list_runs
 from raftmon.setup.errors import InputError
+from tests.support.results import read_results
 
 
 def made(store: Path, name: str = "etcd") -> RunFolder:
@@ -111,7 +112,7 @@ def test_a_whole_name_wins_over_a_part_of_another_name(tmp_path: Path):
 def test_the_run_of_a_test_is_found_by_the_title_that_was_printed(tmp_path: Path):
     for title in ("isolate leader", "isolate leader and follower"):
         made(tmp_path, f"test-{len(title)}").save("results.json", {"test": {"title": title}})
-    assert find_run("isolate-leader", tmp_path).results()["test"]["title"] == "isolate leader"
+    assert read_results(find_run("isolate-leader", tmp_path))["test"]["title"] == "isolate leader"
 
 
 def _clean(store, keep=0):

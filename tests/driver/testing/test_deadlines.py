@@ -11,6 +11,7 @@ from raftmon.driver.storage.run_folder import list_runs
 from raftmon.driver.testing.deadlines import script_timeout_s
 from tests.driver.testing.projects import run_project
 from tests.support.command_line import raftmon
+from tests.support.results import read_results
 
 HANGS = """
 import ctypes, fcntl, os, signal, subprocess, threading
@@ -124,6 +125,6 @@ def test_raftmon_test_ends_a_hanging_test_as_an_error_and_keeps_its_run(tmp_path
     runs = list(list_runs(tmp_path / "store"))
     assert len(runs) == 2
     for run in runs:
-        assert "did not end within 8 s" in run.results()["error"]
-        assert "in command" in "".join(run.results()["test"]["evidence"])
+        assert "did not end within 8 s" in read_results(run)["error"]
+        assert "in command" in "".join(read_results(run)["test"]["evidence"])
         assert not (run.path / ".until-next-test").exists()

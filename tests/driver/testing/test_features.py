@@ -10,8 +10,8 @@ import pytest
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
 from raftmon.adapters.registry import system
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
-from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.storage.results import Results
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.driver.testing.features import FeatureSet, features_of, lacks_features, make_judge, scale_limit_s
@@ -152,7 +152,7 @@ def test_an_anomaly_with_two_symptoms_is_known_by_either(judge_of, version, name
 def test_a_bug_excuses_only_the_checks_that_it_names(name, checker, rules, is_excused):
     (bug,) = (bug for bug in KNOWN_BUGS if bug.name == name)
     row = Result(Valid.NO, checker, "invalid: wrong", {"broken_rules": rules}).as_json()
-    results = Results(Valid.NO, RunFacts(), checkers={checker: row})
+    results = Results(valid=Valid.NO, checkers={checker: row})
     counting = select_counting(results, Activity(0, ending_bug=bug), is_judged=True)
     assert counting.valid is (Valid.YES if is_excused else Valid.NO)
 

@@ -15,9 +15,8 @@ from raftmon.driver.analysis.verdict.judge import explain_run
 from raftmon.driver.checkers.base import Valid, combine
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.stored_results import TestRow as Row
+from raftmon.driver.storage.results import TestRow as Row
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.driver.testing.judging import judge_test
 from raftmon.driver.testing.plain_writes import PlainWrites
@@ -25,6 +24,7 @@ from raftmon.driver.testing.recorded_client import FIRST_PROCESS
 from raftmon.driver.testing.stored_outcome import save_outcome
 from tests.driver.analysis.results.test_outages import list_outages
 from tests.driver.analysis.verdict.test_verdict_assembly import Run, change_a_hash
+from tests.support.results import read_results
 
 REWRITE = {"packets": 9, "hits": 1, "bytes": 90, "changed": 1}
 
@@ -40,9 +40,9 @@ def judge(run, own_outcome="ok", **activity):
     activity = Activity(run.facts.began_ns, **{"ran_workload": True, "failed": failed, **activity})
     results, left_out = judge_test(run.folder, run.facts, activity)
     test = Row(name="test_it", own_outcome=own_outcome, finding="so it says", left_out=list(left_out))
-    save_outcome(run.folder, upgrade_results(results.to_json()), test, with_report=False)
+    save_outcome(run.folder, results, test, with_report=False)
 
-    stored = Valid(run.folder.results()["valid"])
+    stored = Valid(read_results(run.folder)["valid"])
     assert failed or stored is results.valid
     again = check_history(read_history(run.folder.path), CheckConfig())
     assert combine(again.history_results + again.run_results) is stored
@@ -169,7 +169,7 @@ def test_a_change_that_a_history_cannot_hold_leaves_out_only_its_key(run, call, 
     read_now(run, "x", None)
     read_now(run, wrong_key, -7)
     assert judge(run, plain_writes=writes) is verdict
-    assert any("the history of 'x' was not checked" in text for text in run.folder.results()["sentences"])
+    assert any("the history of 'x' was not checked" in text for text in read_results(run.folder)["sentences"])
 
 
 def test_a_program_does_not_excuse_a_value_that_the_log_lacks(run):

@@ -17,12 +17,13 @@ from raftmon.driver.trials.matrix import Cell, Matrix
 from raftmon.driver.trials.single_run import RunRow, row_of
 from raftmon.driver.trials.sweep import csv_text, exit_status, junit, open_sweep
 from raftmon.setup.errors import InputError
+from tests.support.results import make_results
 
 MATRIX = Matrix(systems=("memory",), workloads=("register", "set"), repeat=3)
 
 
 def row(verdict: str = "valid", **more: Any) -> RunRow:
-    return replace(row_of({"valid": verdict, "sentences": [f"{verdict}: so it is"]}), seconds=0.1, **more)
+    return replace(row_of(make_results({"valid": verdict, "sentences": [f"{verdict}: so it is"]})), seconds=0.1, **more)
 
 
 class Given:
@@ -148,7 +149,7 @@ def test_terms_are_gained_where_both_are_known(before, after, gained):
         name: term and {"leader": "n1", "term": term}
         for name, term in (("leader_before", before), ("leader_after", after))
     }
-    assert row_of({"valid": "valid", **results}).terms == gained
+    assert row_of(make_results({"valid": "valid", **results})).terms == gained
 
 
 def test_a_row_has_the_sentence_of_the_worst_checker_whatever_its_words() -> None:
@@ -158,7 +159,10 @@ def test_a_row_has_the_sentence_of_the_worst_checker_whatever_its_words() -> Non
         "bank": {"valid": "invalid", "sentence": "money is missing"},
     }
     sentences = [result["sentence"] for result in checkers.values()]
-    assert row_of({"valid": "invalid", "sentences": sentences, "checkers": checkers}).sentence == "money is missing"
+    assert (
+        row_of(make_results({"valid": "invalid", "sentences": sentences, "checkers": checkers})).sentence
+        == "money is missing"
+    )
 
 
 @pytest.mark.parametrize("name", ["sw", None])

@@ -15,6 +15,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
 from tests.driver.analysis.captures.made_captures import write_capture
 from tests.support.command_line import raftmon
+from tests.support.results import read_results
 from tests.tools.random_traffic.client import PLANTS
 
 REQUESTS = {"redis": 600, "etcd": 200, "consul": 150, "zookeeper": 150, "nats": 200, "kafka": 6}
@@ -39,7 +40,7 @@ def find_wrong_verdicts(system: str, seed: int, scale: int, folder: Path) -> Ite
 
 def is_unknown_for_unnamed_keys(run: Path) -> bool:
     """Whether a run is unknown only because a request such as SWAPDB changed keys that it does not name."""
-    results = RunFolder(run).results()
+    results = read_results(RunFolder(run))
     undecided = [row["sentence"] for row in results.get("checkers", {}).values() if row["valid"] != "valid"]
     is_due_to_request = bool(undecided) and all("a request that does not name the key" in text for text in undecided)
     return results.get("valid") == "unknown" and is_due_to_request

@@ -25,6 +25,7 @@ import psutil
 
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import WorkloadBegan
+from tests.support.results import read_results
 from tests.tools.soak_verdicts.checks.base import Mistake
 from tests.tools.soak_verdicts.checks.incidents import measure_unexplained_s
 from tests.tools.soak_verdicts.checks.verdict import has_only_unmet_faults
@@ -294,7 +295,7 @@ def _execute(raftmon: Sequence[str] | None, side: Side, store: Path) -> None:
     run_to_end(raftmon, arguments, store, side.plan.duration_s, hand.look)
 
     folder = find_folder(store)
-    results = RunFolder(folder).results() if folder else {}
+    results = read_results(RunFolder(folder)) if folder else {}
     if results.get("incidents") is not None and len(hand.steps_s) == len(side.steps):
         words = ("explain", "--findings", "--json", str(folder))
         printed = call_program(raftmon, *words) if raftmon else call_in_fork(*words)

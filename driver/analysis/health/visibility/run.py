@@ -12,7 +12,7 @@ from raftmon.driver.analysis.results.outages import recall_incidents
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.bottleneck import BottleneckWords, describe_bottleneck
-from raftmon.monitor.stored_counters import Counters, parse_counters
+from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.util.run_log import RunLog
 
 
@@ -44,9 +44,9 @@ def read_run(recording: Recording) -> RunRecords:
     if not recording.has_folder:
         return RunRecords()
     folder = recording.folder
-    results = folder.results()
+    results = recording.results
     incidents = recall_incidents(recording, results)
-    counters = parse_counters(results.get("monitor") or {})
+    counters = results.monitor
     stall_s = counters.stalls_ms.get("monitor", 0) / 1e3
     packet_s = counters.own_time_us.max / 1e6
     wait_s = counters.load.wait_ms.max / 1e3 if counters.load else 0
@@ -54,9 +54,9 @@ def read_run(recording: Recording) -> RunRecords:
     return RunRecords(
         log=log,
         injections=read_faults(folder),
-        incidents=incidents if incidents or results.get("operations") else None,
-        is_own_cluster=bool(results.get("config")) and not recording.is_attached,
-        disturbances=results.get("disturbed") or (),
+        incidents=incidents if incidents or results.operations else None,
+        is_own_cluster=bool(results.config) and not recording.is_attached,
+        disturbances=results.disturbed,
         monitor_delay_s=max(stall_s, packet_s, wait_s),
         overload=_read_overload(counters),
         freezes=list_freezes(log, counters),

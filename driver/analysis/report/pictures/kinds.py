@@ -15,6 +15,7 @@ from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.checkers.lock import holds_of
 from raftmon.driver.histories.history import History, freeze
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.results import CheckerRow
 
 _Examples = Sequence[Mapping[str, Any]]
 """The findings of a checker."""
@@ -446,16 +447,15 @@ def draws_history(checker: str) -> bool:
     return checker in _DRAW_BY_CHECKER
 
 
-def picture(result: Mapping[str, Any], history: History | None, zero_ns: int | None = None) -> str:
-    """Return the HTML of the picture for one checker's result (``Result.as_json``). Empty if its kind has none.
+def picture(result: CheckerRow, history: History | None, zero_ns: int | None = None) -> str:
+    """Return the HTML of the picture for one checker's result. Empty if its kind has none.
 
     Times count from ``zero_ns``, by default from the first operation drawn. Never raises, whatever a result contains:
     if a picture cannot be drawn, a text says so.
     """
-    name = str(result.get("checker"))
+    name = result.checker
     try:
-        details = result.get("details")
-        stored = details.get("examples") if isinstance(details, Mapping) else None
+        stored = result.details.get("examples")
         examples = [example for example in stored or () if isinstance(example, Mapping)]
         if name in _OF_TRANSACTIONS:
             return _draw_cycles(examples)

@@ -12,13 +12,13 @@ from raftmon.driver.analysis.anomalies.explain import UNKNOWN, explain
 from raftmon.driver.analysis.anomalies.origins import find_origin
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.older_runs.messages import add_senders
-from raftmon.driver.storage.older_runs.results import upgrade_results
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import summarize
 from raftmon.setup.util.run_log import RunLog
 from tests.driver.analysis.anomalies import test_collect
 from tests.driver.analysis.anomalies.test_collect import entry, message, wrong
 from tests.driver.analysis.anomalies.test_judge import READ_LATER, WRITTEN, S, evidence, operation
+from tests.support.results import make_results
 
 wire = test_collect.wire
 
@@ -49,7 +49,7 @@ def test_entries_that_a_fault_removed_are_blamed_on_the_fault():
     assert "a fault changed the stored data of n2" in explain(replace(LOST, changed_data=((3 * S, "n2"),))).blame
     explanation = explain(replace(LOST, changed_data=((7 * S, "n2"),)))
     assert explanation.to_json()["rule_only"]
-    (older,) = upgrade_results({"explanations": [{"blame": explanation.blame}]})["explanations"]
+    (older,) = make_results({"explanations": [{"blame": explanation.blame}]})["explanations"]
     assert older["rule_only"]
 
 

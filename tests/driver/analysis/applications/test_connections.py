@@ -5,12 +5,12 @@ import socket
 import pytest
 
 from raftmon.driver.analysis.applications.connections import WaitFinder
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.checkers.availability.checker import Availability, FaultWindow, measure_quorum_loss_ms
 from raftmon.driver.checkers.availability.plain_summary import describe_service
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.results import RunFacts
 from raftmon.monitor.packets.tcp_table import Segment
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
 from raftmon.setup.topology import Topology

@@ -14,6 +14,7 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outage import Outage
 from raftmon.driver.storage.incidents import Incident, PhaseKind, tell_incidents
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import RunFacts
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.events import MemberChanged, NodeStarted, OperationCalled, RuleSignalled, RunStarted, Status
@@ -24,6 +25,7 @@ from tests.driver.analysis.messages.recordings import record
 from tests.driver.analysis.results.test_outages import FACTS, ask
 from tests.monitor.raft.wire import message
 from tests.support.counters import make_counters
+from tests.support.results import make_results
 
 
 def cut(name, start_ms, stop_ms, *ends):
@@ -206,7 +208,7 @@ def test_a_failed_election_has_no_default_reason(explain, votes, reason):
 def test_a_candidate_that_is_killed_with_its_votes_loses_for_that_reason(explain, rival, count):
     killing = RuleSignalled(node="n3", what="killed", rule="r1", packet_ns=0, done_ns=1502 * MS)
     events = [killing, NodeStarted(node="n3", time_ns=1503 * MS)]
-    faults = list_faults({}, RunLog(events), make_counters())
+    faults = list_faults(RunFacts(), RunLog(events), make_counters())
     back = {"n3": [Contact("n3", 1504 * MS, 1, is_answer=False)]}
     messages = [*rival, *VOTES_FOR_N3, *elect_n2_later()]
     incident = explain(None, 2.31, messages, KILL, *faults, events=events, contacts=back)
@@ -442,14 +444,14 @@ def test_a_fault_on_messages_has_only_the_kind_of_its_own_rule():
 def test_a_rule_of_the_topology_has_the_name_of_its_option(owner, topology, name):
     window = {"name": "loss-1", "rule": "all loss 5%", "start_ns": 1, "stop_ns": None, "links": [], "hits": 9}
     counters = {"rule_windows": [window], "rule_owners": {"loss-1": owner}}
-    (fault,) = list_faults({}, RunLog([RunStarted(config={"topology": topology})]), make_counters(counters))
+    (fault,) = list_faults(RunFacts(), RunLog([RunStarted(config={"topology": topology})]), make_counters(counters))
     assert (fault.name, fault.label) == ("rule loss-1", name)
 
 
 @pytest.mark.parametrize(("options", "wait_ms"), [({}, 20), ({"delay": "2.5s"}, 2500), ({"delay": "300ms"}, 300)])
 def test_a_slow_disk_has_the_wait_of_its_option(options, wait_ms):
     row = {"name": "slow-disk", "did": "slow", "start_ns": 1, "options": options}
-    assert list_faults({"faults": [row]}, RunLog(), make_counters())[0].wait_ns == wait_ms * MS
+    assert list_faults(make_results({"faults": [row]}), RunLog(), make_counters())[0].wait_ns == wait_ms * MS
 
 
 @pytest.mark.parametrize(
@@ -460,7 +462,10 @@ def test_an_operation_acts_from_its_call_to_its_response_on_its_nodes(explain, n
     row = {"name": "defragment", "did": "done", "start_ns": 200 * MS, "mechanisms": ["maintenance"]}
     start_ns, stop_ns = call_ms[0] * MS, call_ms[1] * MS
     call = OperationCalled(fault="defragment", nodes=[node], time_ns=stop_ns, took_ns=stop_ns - start_ns)
-    assert explain("n3", 3.0, [], *list_faults({"faults": [row]}, RunLog([call]), make_counters())).causes == causes
+    assert (
+        explain("n3", 3.0, [], *list_faults(make_results({"faults": [row]}), RunLog([call]), make_counters())).causes
+        == causes
+    )
 
 
 def test_a_leader_does_not_catch_up(explain):

@@ -10,6 +10,7 @@ from raftmon.driver.analysis.report import message_list, timeline
 from raftmon.driver.analysis.report.inspection import build_inspection
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import RunFacts
 from raftmon.monitor.raft.database.store import MessageStore
 from tests.driver.analysis.report.failover import record_failover, unpack_column
 from tests.driver.analysis.report.test_report import MS, whole_run
@@ -191,5 +192,5 @@ def test_a_fault_that_comes_twice_is_shown_twice() -> None:
         {"event": f"fault {what}", "fault": "kill-leader", "time_ns": at * 1000 * MS, "sentence": "killed n1"}
         for what, at in (("started", 1), ("healed", 2), ("started", 5), ("healed", 6))
     ]
-    faults = list_faults({}, parse_log(events), make_counters())
+    faults = list_faults(RunFacts(), parse_log(events), make_counters())
     assert [(one.start_ns / 1e9, one.stop_ns / 1e9) for one in faults] == [(1.0, 2.0), (5.0, 6.0)]

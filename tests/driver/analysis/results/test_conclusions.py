@@ -13,7 +13,7 @@ from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.histories.outage import Outage
-from raftmon.driver.storage.older_runs.results import upgrade_results
+from tests.support.results import make_results
 
 S = 10**9
 CUT = FaultWindow("halves", 2 * S, 5 * S, ("n3",), ("n1->n3", "n2->n3"))
@@ -41,7 +41,7 @@ def measure(fails, windows=(CUT,)):
 
 def lines(valid, results, **fields):
     checkers = {result.checker: result.as_json() for result in results}
-    return format_conclusions(list_conclusions(upgrade_results({"valid": valid, "checkers": checkers, **fields})))
+    return format_conclusions(list_conclusions(make_results({"valid": valid, "checkers": checkers, **fields})))
 
 
 def test_a_valid_run_has_four_labels():
@@ -140,14 +140,14 @@ def test_availability_is_a_plain_sentence(fails, windows, outages_ms, sentence):
 
 def test_a_note_does_not_repeat_its_label():
     note = {"topic": "final reads", "text": "final reads: n2 answered 0 of 5"}
-    (line,) = list_conclusions({"valid": "valid", "checkers": {}, "notes": [note]})
+    (line,) = list_conclusions(make_results({"valid": "valid", "checkers": {}, "notes": [note]}))
     assert (line.label, line.text) == ("final reads", "n2 answered 0 of 5")
 
 
 def test_the_line_about_messages_is_labelled_with_the_systems_protocol():
     checkers = {"invariants": Result(Valid.YES, "invariants", "", {"messages": 9}).as_json()}
     labels = [
-        list_conclusions({"valid": "valid", "checkers": checkers, "config": {"system": system}})[0].label
+        list_conclusions(make_results({"valid": "valid", "checkers": checkers, "config": {"system": system}}))[0].label
         for system in ("etcd", "zookeeper")
     ]
     assert labels == ["Raft", "Zab"]

@@ -8,7 +8,6 @@ from raftmon.driver.analysis.account.record import Account, Packets, RaftAccount
 from raftmon.driver.analysis.faults import ActedFault, CutPeriod, list_faults, read_faults
 from raftmon.driver.analysis.report.timeline import _bin_operations
 from raftmon.driver.analysis.results import outages
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import measure_longest_failover_ms, work_ended_ns
 from raftmon.driver.analysis.timeline import _list_cuts
 from raftmon.driver.histories.history import History
@@ -17,10 +16,12 @@ from raftmon.driver.histories.outages import read_requests
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
 from raftmon.driver.storage.older_runs.counters import upgrade_counters
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import ClientsStalled, NodeStarted, NodeStopped, RuleSignalled
 from raftmon.setup.util.run_log import RunLog
 from tests.support.counters import make_counters
+from tests.support.results import make_results
 
 MS = 1_000_000
 FACTS = RunFacts(began_ns=0, ended_ns=9000 * MS)
@@ -163,7 +164,7 @@ def test_an_outage_belongs_to_the_node_that_was_asked(tmp_path):
             print(json.dumps(event | {"type": "invoke", "time_ns": each.call_ns, "node": each.node}), file=file)
             served = {"served_by": "n1"} if each.ok else {}
             print(json.dumps(event | served | {"type": each.outcome.value, "time_ns": each.call_ns + 1}), file=file)
-    (incident,) = outages.read_incidents(Recording.open(tmp_path), {"began_ns": 0})
+    (incident,) = outages.read_incidents(Recording.open(tmp_path), make_results({"began_ns": 0}))
     assert (incident.node, incident.start_s, incident.end_s) == ("n2", 1.1, 2.0)
 
 
@@ -191,7 +192,7 @@ def test_faults_steps_and_rules_are_one_list_and_begin_with_their_first_act():
         "stop_ns": 41,
     }
     hits = {"name": "mine", "rule": None, "first_ns": 80, "last_ns": 90, "hits": 2}
-    faults = list_faults({"faults": [stop]}, log, make_counters(upgrade_counters({"rule_hits": [hits]})))
+    faults = list_faults(make_results({"faults": [stop]}), log, make_counters(upgrade_counters({"rule_hits": [hits]})))
     assert [each[:3] for each in faults] == [
         ("stop-leader", 10, 41),
         ("stop-n3", 50, None),

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftmon.driver.analysis.results.results import FinalReads, LeaderAt, Results, RunFacts
 from raftmon.driver.analysis.verdict.outcome_of_test import add_test
 from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.storage.results import FinalReads, LeaderAt, Results, RunFacts
+from raftmon.driver.storage.results_writer import format_results
 from raftmon.monitor.stored_counters import Counters
+from tests.support.results import make_results
 
 FACTS = RunFacts(
     began_ns=5,
@@ -36,7 +38,7 @@ FAILED = Results(Valid.UNKNOWN, FACTS, error="the monitor died")
 
 def test_results_come_back_from_their_json_as_they_were():
     for results in (WHOLE, FAILED):
-        assert Results.from_json(results.to_json()) == results
+        assert make_results(format_results(results)) == results
 
 
 def test_leaders_and_last_reads_are_objects():
@@ -48,9 +50,9 @@ def test_leaders_and_last_reads_are_objects():
 
 
 def test_results_of_an_older_version_have_defaults():
-    found = Results.from_json({"valid": "valid"})
+    found = make_results({"valid": "valid"})
     assert (found.valid, found.facts, found.monitor) == (Valid.YES, RunFacts(), Counters())
-    assert Results.from_json({}).valid is Valid.UNKNOWN
+    assert make_results({}).valid is Valid.UNKNOWN
 
 
 def test_every_key_is_documented():

@@ -12,6 +12,7 @@ from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
 from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.events import NodeKilled, NodeStarted, RuleSignalled
 from raftmon.setup.util.run_log import RunLog
+from tests.support.results import make_results
 from tests.tools.soak_verdicts.recorded import unpack
 
 S = 10**9
@@ -30,7 +31,7 @@ def make_outage(node, start_s, length_s, cause):
 def test_a_kill_lasts_until_its_node_is_started_whenever_its_heal_returns(restart, length):
     row = make_row("kill-n1", 10, 15, nodes=["n1"], mechanisms=["kill"])
     log = RunLog([NodeKilled(time_ns=10 * S, node="n1"), *(NodeStarted(time_ns=at * S, node="n1") for at in restart)])
-    assert [each.length for each in list_shown_faults({"faults": [row]}, log)] == [length]
+    assert [each.length for each in list_shown_faults(make_results({"faults": [row]}), log)] == [length]
 
 
 def test_a_kill_by_a_click_and_the_window_of_a_rules_file_are_faults_and_a_lasting_rule_is_none():

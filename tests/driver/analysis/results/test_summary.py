@@ -10,7 +10,6 @@ from rich.console import Console
 
 from raftmon.adapters.hooks import POWER_CUT
 from raftmon.driver.analysis.results.client_load import describe_unsent
-from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.verdict.notes import describe_undecoded_traffic
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
@@ -18,6 +17,7 @@ from raftmon.monitor.fidelity import disturbances
 from tests.driver.analysis.results.test_conclusions import HEALTHY, measure
 from tests.driver.analysis.results.test_outages import tell
 from tests.support.counters import complete_counters, make_counters
+from tests.support.results import make_results
 
 S = 10**9
 ROW = {"ok": 900, "fail": 90, "info": 3, "latency_ms": {"p50": 2.0, "p99": 9.0, "max": 40.0}}
@@ -47,7 +47,7 @@ VALID = {
 
 def shown(results, width=100, folder="store/etcd-register/1", verbose=False):
     console = Console(width=width, record=True, file=io.StringIO())
-    console.print(box(Results.from_json(results), folder, verbose=verbose))
+    console.print(box(make_results(results), folder, verbose=verbose))
     return console.export_text()
 
 

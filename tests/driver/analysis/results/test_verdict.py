@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 from raftmon.driver.analysis.account.record import RaftAccount, TermStart
 from raftmon.driver.analysis.faults import ActedFault
-from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import measure_latency, operation_table, outages, with_terms
 from raftmon.driver.analysis.verdict.availability import fault_windows
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
+from raftmon.driver.storage.results import RunFacts
 from tests.driver.analysis.results.test_outages import list_outages
 
 MS = 1_000_000

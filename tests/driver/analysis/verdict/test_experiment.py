@@ -7,7 +7,6 @@ import orjson
 import pytest
 from rich.console import Console
 
-from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.base import Valid
@@ -15,6 +14,8 @@ from raftmon.driver.cli import main
 from raftmon.driver.run.faults.base import ActedReceipt, Effect, Receipt
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord
+from raftmon.driver.storage.results import Results, RunFacts
+from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 
 SECOND = 10**9
@@ -38,7 +39,7 @@ def judge(path: Path, operations=HEALTHY, faults=(), *, requires_acts=False, **c
     folder.save(CONFIG, {"config": {"workload": "register"}})
     folder.save("monitor.json", {"finished": True, **counters})
     results = judge_run(folder, RunFacts(began_ns=SECOND, faults=list(faults), requires_acts=requires_acts))
-    folder.save(RESULTS, results.to_json())
+    save_results(folder, results)
     return results
 
 

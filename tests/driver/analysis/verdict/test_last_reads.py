@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.analysis.verdict.final_reads import describe_partial_reads, last_reads_result
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
+from raftmon.driver.storage.results import FinalReads, RunFacts
 from tests.support.counters import make_counters
 
 MS = 1_000_000

@@ -3,14 +3,15 @@
 import pytest
 
 from raftmon.adapters.hooks import CRASH, POWER_CUT, SURVIVES
-from raftmon.driver.analysis.results.results import ExitKind, FinalReads, RunFacts
 from raftmon.driver.analysis.verdict.node_failures import recovery_result
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import NEVER
 from raftmon.driver.run.faults.registry import fault_kind
+from raftmon.driver.storage.results import ExitKind, FinalReads, RunFacts
 from raftmon.setup.util.events import MemberChanged, NodeKilled, NodePaused, NodeStarted, NodeStopped
 from raftmon.setup.util.run_log import RunLog
 from tests.support.counters import make_counters
+from tests.support.results import make_results
 
 S = 1_000_000_000
 NODES = ("n1", "n2", "n3")
@@ -239,6 +240,6 @@ def test_the_final_reads_decide_if_nodes_are_ready_only_together():
 
 
 def test_the_facts_of_an_earlier_release_have_their_exits():
-    facts = RunFacts.from_json({"stayed_down": [{"node": "n2", "program": "n2", "at_ns": S}]})
+    facts = RunFacts(**make_results({"stayed_down": [{"node": "n2", "program": "n2", "at_ns": S}]}).list_facts())
     assert judged(seen={"exits": facts.exits})[0] is Valid.NO
     assert [row["node"] for row in facts.to_json()["stayed_down"]] == ["n2"]

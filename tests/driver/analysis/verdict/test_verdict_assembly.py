@@ -2,16 +2,18 @@
 
 import json
 import shutil
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
-from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.storage.applications import APPLICATIONS
+from raftmon.driver.storage.results import FinalReads, RunFacts
+from raftmon.driver.storage.results_writer import format_results
 from raftmon.driver.storage.run_folder import find_run
+from tests.support.results import make_results
 
 TESTS = Path(__file__).parents[3]
 RUN = TESTS / "stored" / "released" / "68d00a8" / "runs.tar.xz"
@@ -24,7 +26,7 @@ class Run:
     def __init__(self, store):
         shutil.unpack_archive(RUN, store)
         self.folder = find_run("etcd-kill", store)
-        self.facts = RunFacts.from_json(json.loads((self.folder.path / "results.json").read_text()))
+        self.facts = RunFacts(**make_results(json.loads((self.folder.path / "results.json").read_text())).list_facts())
 
     def edit(self, name, change):
         """Call ``change`` with the content of a JSON file, or the list of its lines, and save the result."""
@@ -36,7 +38,7 @@ class Run:
         path.write_text("".join(json.dumps(line) + "\n" for line in content) if has_lines else json.dumps(content))
 
     def judge(self, **facts):
-        return judge_run(self.folder, replace(self.facts, **facts))
+        return judge_run(self.folder, structs.replace(self.facts, **facts))
 
 
 @pytest.fixture
@@ -46,7 +48,9 @@ def run(tmp_path):
 
 def outcome(results):
     """Return the verdict, and the results of the checkers that did not pass."""
-    failed = {name: row["valid"] for name, row in results.to_json()["checkers"].items() if row["valid"] != "valid"}
+    failed = {
+        name: row["valid"] for name, row in format_results(results)["checkers"].items() if row["valid"] != "valid"
+    }
     return results.valid, failed
 
 
@@ -111,7 +115,7 @@ def test_stores_that_differ_make_it_invalid(run):
     results = run.judge()
     assert results.valid is Valid.NO
     assert outcome(results)[1]["stores-agree"] == "invalid"
-    assert [explanation["checker"] for explanation in results.to_json()["explanations"]] == ["stores-agree"]
+    assert [explanation["checker"] for explanation in format_results(results)["explanations"]] == ["stores-agree"]
 
 
 def test_a_read_of_a_value_that_nobody_wrote_makes_it_invalid(run):

@@ -8,13 +8,13 @@ import sqlite3
 import pytest
 from rich.console import Console
 
-from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.analysis.verdict.wire import Invariants, new_violations, unread_wire, wire_results
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.database.query import read_meta
@@ -146,7 +146,7 @@ def test_what_a_protocol_may_do_stands_in_the_results_and_in_the_box(tmp_path):
     with contextlib.closing(open_store(record)) as connection:
         result = Invariants(connection).check(None)
     assert result.details["deviations"] == ["ovsdb: no pre-vote before Open vSwitch 3.2"]
-    results = Results(Valid.YES, RunFacts(), checkers={"invariants": result.as_json()})
+    results = Results(valid=Valid.YES, checkers={"invariants": result.as_json()})
     screen = Console(width=120, record=True, file=io.StringIO())
     screen.print(box(results, "folder", verbose=True))
     assert "no pre-vote before Open vSwitch 3.2 (allowed, not a violation)" in screen.export_text()

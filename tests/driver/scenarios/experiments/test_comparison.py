@@ -7,6 +7,7 @@ import pytest
 from raftmon.driver.scenarios.experiments.campaign import CampaignConfig, run_experiments
 from raftmon.driver.scenarios.experiments.published import Contender, contender, experiment
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from tests.support.results import read_results
 
 
 @pytest.mark.servers
@@ -21,7 +22,7 @@ def test_an_experiment_is_measured_and_its_run_is_saved(tmp_path):
     folder = RunFolder(Path(row.run))
     assert folder.load(CONFIG)["config"]["seed"] == "7"
     assert folder.load(RESULTS)["experiment"]["answered"] == row.measured.answered
-    assert row.measured.longest_outage_ms == max((each["ms"] for each in folder.results()["outages"]), default=0)
+    assert row.measured.longest_outage_ms == max((each["ms"] for each in read_results(folder)["outages"]), default=0)
     assert "at the sender" in (folder.path / "report.html").read_text()
 
 

@@ -16,6 +16,7 @@ from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, Cours
 from raftmon.driver.scenarios.experiments.throughput_figure import draw_throughput
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
 from raftmon.driver.trials.single_run import RunRow
+from tests.support.results import read_results
 from tests.support.terminal import Terminal
 
 RUN = ComparedRun(
@@ -136,7 +137,7 @@ def test_a_compared_run_has_the_figures_of_its_own_results(tmp_path, capsys):
 
     (figures,) = json.loads(capsys.readouterr().out)["etcd"]
     folder = RunFolder(Path(figures["path"]))
-    results = folder.results()
+    results = read_results(folder)
     assert figures["call_p99_ms"] == results["latency_ms"]["p99"]
     assert figures["longest_failover_ms"] == results["longest_failover_ms"]
     assert results["faults"][0]["receipt"]["verdict"] == "confirmed"

@@ -23,6 +23,7 @@ from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.oracle import Oracle, failing_checkers
 from raftmon.driver.trials.single_run import RunRow
 from raftmon.setup.errors import InputError
+from tests.support.results import make_results
 
 FAULT = """
 class Mine:
@@ -167,7 +168,7 @@ def test_a_valid_run_is_refused(folder, tmp_path, monkeypatch) -> None:
 
 def test_faults_are_taken_as_they_were_done() -> None:
     config = RunConfig(duration_s=12.0)
-    found = [one for one, _ in recorded_faults(config, {"began_ns": 0, "faults": FAULTS})]
+    found = [one for one, _ in recorded_faults(config, make_results({"began_ns": 0, "faults": FAULTS}))]
     assert [(one.name, one.start_s, dict(one.options)) for one in found] == [
         ("halves", 2.0, {}),
         ("kill-n2", 5.0, {}),
