@@ -122,10 +122,9 @@ def read_faults(folder: RunFolder, offset_ns: int = 0) -> list[ActedFault]:
         stop_ns = period.stop_ns and period.stop_ns + offset_ns
         return period._replace(start_ns=period.start_ns + offset_ns, stop_ns=stop_ns)
 
+    recording = Recording(folder)
     faults = (
-        each
-        for each in list_faults(Recording(folder).results, folder.read_log(), Recording(folder).counters)
-        if each.has_acted
+        each for each in list_faults(Recording(folder).results, recording.log, recording.counters) if each.has_acted
     )
     return [
         shift(each)._replace(cuts=tuple(map(shift, each.cuts)), in_force=tuple(map(shift, each.periods)))

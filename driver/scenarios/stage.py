@@ -208,7 +208,7 @@ class Stage:
 
         history = complete_facts(folder, facts)
         results = run_checkers(folder, history, name, inner.topology.node_names(), trusted=True, live=True)
-        results += check_nodes(folder, history, facts, inner.read_counters(), folder.read_log())
+        results += check_nodes(folder, history, facts, inner.read_counters(), Recording(folder).log)
         results += check_applications(Recording(folder))
         if combine(results) is not Valid.NO:  # a broken assumption voids the findings
             return None

@@ -27,11 +27,11 @@ def describe_logged_crash(recording: Recording, event: NodeDied | NodeStopped | 
 def list_crashes(recording: Recording, deaths: Sequence[str] = ()) -> list[str]:
     """Return a sentence for each program that ended by itself, or crashed in a stop. Equal ends count once.
 
-    ``deaths`` are those of ``results.json``. Older runs have the last error only there.
+    ``deaths`` are those of ``results.json``, which stand in if no event names a log.
     """
     nodes = recording.folder.path / "nodes"
     sentences = []
-    for event in recording.log.events:
+    for event in recording.log.written:  # a node that fails to start again dies while it counts as down
         if isinstance(event, NodeDied) and event.was_removed:
             continue
         if isinstance(event, NodeDied | NodeStopped | ProgramDied) and event.log:

@@ -90,7 +90,7 @@ class LogClock:
     def _list_moments(self, stamp: Stamp, zone_ns: int) -> list[Moment]:
         if times_ns := self._solve(stamp, zone_ns):
             return [Moment(time_ns, stamp.resolution_ns <= _TOLERANCE_NS) for time_ns in times_ns]
-        # A new process gets its shift a little late, and earlier releases recorded a shift's times only roughly.
+        # A new process gets its shift a little late, and the time of a shift may be known only roughly.
         return [Moment(time_ns, False) for time_ns in self._solve(stamp, zone_ns, with_any_setting=True)]
 
     def _solve(self, stamp: Stamp, zone_ns: int, *, with_any_setting: bool = False) -> list[int]:

@@ -14,7 +14,6 @@ from pathlib import Path
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.log_clock import LogClock, Moment
 from raftmon.driver.storage.log_formats import SECOND_NS, LogLine, parse_line
-from raftmon.driver.storage.older_runs.events import infer_clock_shifts
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
 from raftmon.setup.process.node import MAIN_LOG, START_MARKER
@@ -58,7 +57,7 @@ class NodeLogs:
         self._home = folder.path / "nodes"
         self._warn = warn
         self._log = recording.log
-        self._shifts = self._log.select(ClockShifted) or infer_clock_shifts(self._log)
+        self._shifts = self._log.select(ClockShifted)
         self._utc_ahead_ns = _measure_utc_ahead_ns(folder)
         self._host_zone_ns = (recording.config.utc_offset_s or 0) * SECOND_NS
 

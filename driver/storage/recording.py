@@ -32,6 +32,7 @@ from raftmon.driver.storage.faults import group_acts, list_acts, list_logged_fau
 from raftmon.driver.storage.monitor_config import read_monitor_config
 from raftmon.driver.storage.older_runs.config import upgrade_config
 from raftmon.driver.storage.older_runs.counters import upgrade_counters
+from raftmon.driver.storage.older_runs.events import add_clock_shifts, upgrade_event
 from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults, upgrade_fault_row
 from raftmon.driver.storage.older_runs.results import upgrade_facts, upgrade_results
 from raftmon.driver.storage.results import Results, RunFacts
@@ -39,8 +40,9 @@ from raftmon.driver.storage.run_folder import CONFIG, FACTS, FACTS_FORMAT, RESUL
 from raftmon.monitor.config import MonitorConfig, names_by_address
 from raftmon.monitor.stored_counters import COUNTERS_FILE, Counters, parse_counters
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.events import convert_event
 from raftmon.setup.util.format_versions import RUN_FORMAT, check_format
-from raftmon.setup.util.records import DamageWarning, convert_intact_parts
+from raftmon.setup.util.records import DamageWarning, convert_intact_parts, read_intact_lines
 from raftmon.setup.util.run_log import RunLog
 
 if TYPE_CHECKING:
@@ -156,7 +158,8 @@ class Recording:
     @cached_property
     def log(self) -> RunLog:
         """What the driver did to the nodes, and what they reported."""
-        return self.folder.read_log()
+        events = read_intact_lines(self.folder.events, lambda line: convert_event(upgrade_event(line)))
+        return add_clock_shifts(RunLog(events))
 
     @cached_property
     def faults(self) -> list[FaultRecord]:

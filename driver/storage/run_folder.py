@@ -25,7 +25,6 @@ import msgspec
 import orjson
 import psutil
 
-from raftmon.driver.storage.older_runs.events import upgrade_event
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.setup.errors import NO_ROOM, InputError, is_full
 from raftmon.setup.process.sandbox import enter, inside, is_private, own_to_caller
@@ -33,7 +32,6 @@ from raftmon.setup.util.format_versions import is_run_config, run_config
 from raftmon.setup.util.json_lines import json_lines as json_lines
 from raftmon.setup.util.json_lines import json_objects as json_objects
 from raftmon.setup.util.records import read_whole_record
-from raftmon.setup.util.run_log import RunLog
 from raftmon.setup.version import read_version
 
 CONFIG = "config.json"
@@ -330,10 +328,6 @@ class RunFolder:
         """The recorded configuration of the run (``RunConfig.to_json``), empty if there is none."""
         config = self.read(CONFIG).get("config")
         return config if isinstance(config, dict) else {}
-
-    def read_log(self, offset_ns: int = 0) -> RunLog:
-        """Return the events so far, and the periods that follow from them. ``offset_ns`` is added to their times."""
-        return RunLog.from_lines(map(upgrade_event, json_lines(self.events)), offset_ns)
 
     def remove(self) -> None:
         """Delete the folder, and its parent if that is empty then. ``latest`` refers to the newest remaining run."""

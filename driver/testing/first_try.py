@@ -14,6 +14,7 @@ from raftmon.adapters.api_spec import NotDone
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.run.cluster.health import has_lasting_rules
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.outcomes import RuleBroken, mark_failed_request
 from raftmon.driver.testing.starvation import was_starved
@@ -71,7 +72,7 @@ def _find_standing_excuse(cluster: TestCluster, nodes: Collection[str] | None) -
 
 
 def _was_halted(cluster: TestCluster, nodes: Collection[str], since_ns: int) -> bool:
-    log = cluster.inner.folder.read_log()
+    log = Recording(cluster.inner.folder).log
     halts = [halt for halt in log.halts if halt.node in nodes]
     return any(halt.stop_ns is None or halt.stop_ns > since_ns for halt in halts)
 

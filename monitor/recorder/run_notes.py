@@ -6,10 +6,18 @@ import contextlib
 from pathlib import Path
 
 import orjson
+from msgspec.structs import replace
 
 from raftmon.monitor.raft.conformance.tampering import Intervention
-from raftmon.setup.util.events import ClockBegan, NodeDataChanged, UnrecordedMessage
-from raftmon.setup.util.json_lines import json_objects
+from raftmon.setup.util.events import (
+    ClockBegan,
+    NodeDataChanged,
+    RuleSignalled,
+    RunEvent,
+    UnrecordedMessage,
+    convert_event,
+)
+from raftmon.setup.util.records import read_intact_lines
 from raftmon.setup.util.run_log import RunLog
 
 
@@ -57,8 +65,14 @@ class RunNotes:
     def _read_log(self) -> RunLog:
         """Return the log. It is parsed again only if it has grown."""
         with contextlib.suppress(OSError):
-            if self._path.stat().st_size != self._read_bytes:
-                content = self._path.read_bytes()
-                self._read_bytes = len(content)
-                self._log = RunLog.from_lines(json_objects(content.splitlines()), self._offset_ns or 0)
+            if (size := self._path.stat().st_size) != self._read_bytes:
+                self._read_bytes = size
+                events = read_intact_lines(self._path, convert_event)
+                self._log = RunLog(_shift(event, self._offset_ns or 0) for event in events)
         return self._log
+
+
+def _shift(event: RunEvent, offset_ns: int) -> RunEvent:
+    if isinstance(event, RuleSignalled):
+        return replace(event, done_ns=event.done_ns + offset_ns)
+    return replace(event, time_ns=event.time_ns + offset_ns)

@@ -6,22 +6,25 @@ they must stay as they are, and a field that is added to an existing kind needs 
 
 from __future__ import annotations
 
-import dataclasses
 import time
 from collections.abc import Callable, Mapping
-from typing import Any, ClassVar, Literal, TypeVar, dataclass_transform
+from typing import Any, ClassVar, Literal, TypeVar
 
+import msgspec
+
+from raftmon.setup.util.records import convert_intact_parts
+
+EVENTS_FILE = "events.jsonl"
 Level = Literal["info", "warning", "error"]
 
 
-@dataclasses.dataclass(kw_only=True)
-class RunEvent:
+class RunEvent(msgspec.Struct, kw_only=True):
     """Something that happened at ``time_ns`` (CLOCK_MONOTONIC). The default is the time of the record's creation."""
 
     NAME: ClassVar[str]
     LEVEL: ClassVar[Level]
 
-    time_ns: int = dataclasses.field(default_factory=time.monotonic_ns)
+    time_ns: int = msgspec.field(default_factory=time.monotonic_ns)
 
     @property
     def event_name(self) -> str:
@@ -29,12 +32,8 @@ class RunEvent:
         return self.NAME
 
     def to_fields(self) -> dict[str, Any]:
-        """Return the other fields of the line. An optional field is left out if it is None."""
-        return {
-            field.name: getattr(self, field.name)
-            for field in dataclasses.fields(self)
-            if field.default is not None or getattr(self, field.name) is not None
-        }
+        """Return the other fields of the line. A field that is None is left out."""
+        return {name: value for name, value in msgspec.structs.asdict(self).items() if value is not None}
 
 
 EventT = TypeVar("EventT", bound=RunEvent)
@@ -42,37 +41,30 @@ _KINDS: dict[str, type[RunEvent]] = {}
 LIVE_PAGE = "raftmon serve"
 """The author of the requests that a click on the live page makes."""
 _SIGNALS = ("killed", "paused", "resumed", "frozen")
-_PLAIN_TYPES: dict[str, Any] = {"str": str, "int": int, "float": int | float, "bool": bool, "list": list, "dict": dict}
 
 
-@dataclass_transform(kw_only_default=True)
-def _event(name: str = "", level: Level = "info") -> Callable[[type[EventT]], type[EventT]]:
-    """Make a class a record that is stored under ``name``. A base class has no name."""
+def _event(name: str, level: Level = "info") -> Callable[[type[EventT]], type[EventT]]:
+    """Store the records of a class under ``name``."""
 
     def register(kind: type[EventT]) -> type[EventT]:
         kind.NAME = name
         kind.LEVEL = level
-        if name:
-            _KINDS.update((name.format(what=what), kind) for what in _SIGNALS)
-        return dataclasses.dataclass(kw_only=True)(kind)
+        _KINDS.update((name.format(what=what), kind) for what in _SIGNALS)
+        return kind
 
     return register
 
 
-def parse_event(line: Mapping[str, Any]) -> RunEvent | None:
-    """Return the record of a line. None if its kind is unknown, or if a required field is missing or damaged."""
-    kind = _KINDS.get(str(line.get("event")))
-    if kind is None or not isinstance(line.get("time_ns"), int):
-        return None
+def convert_event(line: Mapping[str, Any]) -> RunEvent | None:
+    """Return the record of a line. None if its kind is unknown, as that of a user's own event is.
 
-    values = {}
-    for field in dataclasses.fields(kind):
-        outer_type = str(field.type).partition("[")[0].removesuffix(" | None")
-        if field.name in line and isinstance(line[field.name], _PLAIN_TYPES.get(outer_type, object)):
-            values[field.name] = line[field.name]
-        elif field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING:
-            return None
-    return kind(**values)
+    Raises msgspec.ValidationError if its time or a required field is missing or damaged.
+    """
+    kind = _KINDS.get(str(line.get("event")))
+    if kind is None:
+        return None
+    msgspec.convert(line.get("time_ns"), int)  # its default would be the time of reading
+    return convert_intact_parts(line, kind, EVENTS_FILE)
 
 
 # The phases of a run.
@@ -168,8 +160,7 @@ class RunFailed(RunEvent):
 # The nodes' processes.
 
 
-@_event()
-class NodeEvent(RunEvent):
+class NodeEvent(RunEvent, kw_only=True):
     """Something happened to a node, or to the clients on a client host."""
 
     node: str
@@ -184,8 +175,7 @@ class NodeStarted(NodeEvent):
     """A node was started again, or a spare for the first time. The start of the cluster is not logged."""
 
 
-@_event()
-class NodeHalted(NodeEvent):
+class NodeHalted(NodeEvent, kw_only=True):
     """A node has ended or stopped running, ``took_ns`` after the signal of the fault with ``fault_id``."""
 
     took_ns: int = 0
@@ -335,8 +325,7 @@ class StatusUnknown(RunEvent):
 # Faults.
 
 
-@_event()
-class FaultEvent(RunEvent):
+class FaultEvent(RunEvent, kw_only=True):
     """A step in the life of the fault with the name ``fault``. Its signals and rules carry its ``fault_id``."""
 
     fault: str
@@ -365,12 +354,12 @@ class FaultStarted(FaultEvent):
     effect: str = ""
     owner: Literal["plan", "test"] = "plan"
     hard: str = ""
-    nodes: list[str] = dataclasses.field(default_factory=list)
-    links: list[str] = dataclasses.field(default_factory=list)
-    mechanisms: list[str] = dataclasses.field(default_factory=list)
+    nodes: list[str] = []
+    links: list[str] = []
+    mechanisms: list[str] = []
     wait_ns: int = 0
-    lost_data: dict[str, str]
-    changes_members: bool
+    lost_data: dict[str, str] = {}
+    changes_members: bool = False
     leader_witness: str | None = None
     reaction_ms: float | None = None
 
@@ -417,7 +406,7 @@ class ClockShifted(RunEvent):
     nodes: list[str]
     offset_ns: int = 0
     rate: float = 0.0
-    log_bytes: dict[str, int] = dataclasses.field(default_factory=dict)
+    log_bytes: dict[str, int] = {}
 
 
 @_event("health after fault")
@@ -433,9 +422,9 @@ class StepReceipt(RunEvent):
     """The receipt of a ``step`` of a search or a test, such as ``kill n1``."""
 
     step: str
-    fault_id: str = ""
     receipt: str
     shown_by: str
+    fault_id: str = ""
 
 
 # Rules, as the driver sees them.
@@ -504,8 +493,7 @@ class MonitorDied(RunEvent):
 # The monitor.
 
 
-@_event()
-class MonitorEvent(RunEvent):
+class MonitorEvent(RunEvent, kw_only=True):
     """An event of the monitor's process."""
 
 
@@ -590,8 +578,7 @@ class UnrecordedMessage(MonitorEvent):
 # Requests to the monitor's control socket.
 
 
-@_event()
-class Requested(MonitorEvent):
+class Requested(MonitorEvent, kw_only=True):
     """The monitor has carried out a request of this ``author``."""
 
     author: str
@@ -676,8 +663,7 @@ class MessageRedelivered(Requested):
         return f"message {self.message} was delivered again to {self.to}: {self.text}"
 
 
-@_event()
-class RulesChanged(Requested):
+class RulesChanged(Requested, kw_only=True):
     """The active rules have changed. ``rules`` is their number afterwards."""
 
     rules: int

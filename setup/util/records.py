@@ -7,16 +7,19 @@ converted part by part, and a warning names each part that is left out.
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import types
 import typing
 import warnings
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 
 import msgspec
 
 Record = TypeVar("Record")
+_OBJECT_DECODER = msgspec.json.Decoder(dict[str, Any])
 
 
 class DamageWarning(RuntimeWarning):
@@ -29,6 +32,28 @@ def read_whole_record(path: Path, record_type: type[Record]) -> Record | None:
         return msgspec.json.decode(path.read_bytes(), type=record_type)
     except (OSError, msgspec.DecodeError, UnicodeDecodeError):
         return None
+
+
+def warn_of_damage(part: str, file_name: str, error: Exception) -> None:
+    """Say which part of a file is left out. Python prints each such warning once."""
+    warnings.warn(f"raftmon left out {part} of {file_name}: {error}", DamageWarning, stacklevel=1)
+
+
+def read_intact_lines(path: Path, convert: Callable[[dict[str, Any]], Record | None]) -> Iterator[Record]:
+    """Yield the records that ``convert`` makes of the objects in a file of JSON lines. A missing file has none.
+
+    ``convert`` returns None for a line that is of no interest, and raises msgspec.ValidationError for a damaged one.
+    """
+    with contextlib.suppress(OSError), path.open("rb") as lines:
+        for number, line in enumerate(lines, 1):
+            try:
+                record = convert(_OBJECT_DECODER.decode(line))
+            except (msgspec.DecodeError, UnicodeDecodeError) as error:
+                if line.endswith(b"\n"):  # the last line of a live run may still be growing
+                    warn_of_damage(f"line {number}", path.name, error)
+                continue
+            if record is not None:
+                yield record
 
 
 def convert_intact_parts(content: object, record_type: type[Record], file_name: str) -> Record:
@@ -54,7 +79,7 @@ def _convert(value: Any, declared: Any, file_name: str, place: str) -> Any:
         try:
             intact[key] = _convert(value[key], part_type, file_name, part_place)
         except msgspec.ValidationError as error:
-            warnings.warn(f"raftmon left out {part_place} of {file_name}: {error}", DamageWarning, stacklevel=1)
+            warn_of_damage(part_place, file_name, error)
     return msgspec.convert(intact if isinstance(value, dict) else list(intact.values()), declared)
 
 

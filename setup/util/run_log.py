@@ -5,9 +5,11 @@ Every verdict, diagnosis, timeline and page takes these periods from here, so th
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import TypeVar
+
+from msgspec.structs import replace
 
 from raftmon.setup.util.events import (
     ClientsStalled,
@@ -28,7 +30,6 @@ from raftmon.setup.util.events import (
     SendersJoined,
     Status,
     WorkloadEnded,
-    parse_event,
 )
 
 _PeriodT = TypeVar("_PeriodT", bound="LoggedPeriod")
@@ -109,10 +110,11 @@ class RunLog:
 
     ``sender_cuts`` are the cuts that the monitor does not know of, and ``client_stalls`` concern raftmon's clients.
     Each list of periods is in the order of their start. A signal of a rule occurs once, at the time when it was sent.
-    A signal without an effect, such as the kill of a dead node, is left out.
+    A signal without an effect, such as the kill of a dead node, is left out. ``written`` has all events as they came.
     """
 
     def __init__(self, events: Iterable[RunEvent] = ()) -> None:
+        self.written = list(events)
         self.events: list[RunEvent] = []
         self.downtimes: list[Halt] = []
         self.pauses: list[Halt] = []
@@ -124,18 +126,12 @@ class RunLog:
         self._down: dict[str, Halt] = {}
         self._paused: dict[str, Halt] = {}
         self._leading: dict[str, ReportedLeadership] = {}
-        for event in sorted(_merge_signals(events), key=lambda event: event.time_ns):
+        for event in sorted(_merge_signals(self.written), key=lambda event: event.time_ns):
             if not self._changes_nothing(event):
                 self.events.append(event)
                 self._add(event)
         self._starts = self.select(NodeStarted)
         self.client_stalls = list(map(self._read_stall, self.select(ClientsStalled)))
-
-    @classmethod
-    def from_lines(cls, lines: Iterable[Mapping[str, Any]], offset_ns: int = 0) -> RunLog:
-        """Return the log of lines of events.jsonl. ``offset_ns`` is added to each event's ``time_ns``."""
-        events = (event for event in map(parse_event, lines) if event is not None)
-        return cls(_shift(event, offset_ns) for event in events) if offset_ns else cls(events)
 
     @property
     def halts(self) -> list[Halt]:
@@ -237,12 +233,6 @@ def _merge_signals(events: Iterable[RunEvent]) -> Iterator[RunEvent]:
         elif (signal := (event.node, event.what, event.done_ns)) not in seen:
             seen.add(signal)
             yield replace(event, time_ns=event.done_ns)
-
-
-def _shift(event: RunEvent, offset_ns: int) -> RunEvent:
-    if isinstance(event, RuleSignalled):
-        return replace(event, done_ns=event.done_ns + offset_ns)
-    return replace(event, time_ns=event.time_ns + offset_ns)
 
 
 def _begin(ongoing: dict[str, Halt], halts: list[Halt], cause: NodeEvent) -> None:

@@ -2,13 +2,13 @@
 
 from raftmon.driver.storage.older_runs.events import upgrade_event
 from raftmon.setup.util.eventlog import EventLog
-from raftmon.setup.util.events import NodeKilled, NodeStarted
+from raftmon.setup.util.events import NodeKilled, NodeStarted, convert_event
 from raftmon.setup.util.run_log import RunLog
 
 
 def parse_log(lines):
     """Return the log of lines as any release wrote them."""
-    return RunLog.from_lines(map(upgrade_event, lines))
+    return RunLog(filter(None, (convert_event(upgrade_event(line)) for line in lines)))
 
 
 def log_of_restarts(times_by_node):

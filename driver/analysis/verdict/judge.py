@@ -151,7 +151,7 @@ def judge_cluster(folder: RunFolder, facts: RunFacts, *, trusted: bool = True) -
     # The rest of safety: the last reads, the nodes' recovery, and writes without a majority.
     missing_reads = last_reads_result(history, facts, faults, monitor)
     results += missing_reads
-    log = folder.read_log()
+    log = Recording(folder).log
     results += check_nodes(folder, history, facts, monitor, log)
 
     disturbed = _describe_disturbed_times(folder, history) + describe_stalls(log, facts.began_ns)

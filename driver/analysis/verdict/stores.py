@@ -8,6 +8,7 @@ from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import STORES, RunFolder
 from raftmon.setup.util.events import MemberChanged
 
@@ -20,7 +21,7 @@ def stores_result(folder: RunFolder, nodes: Sequence[str]) -> list[Result]:
     path = folder.path / STORES
     if not path.exists():
         return []
-    changed = {change.node for change in folder.read_log().select(MemberChanged)}
+    changed = {change.node for change in Recording(folder).log.select(MemberChanged)}
     return [check_safely(StoresAgree(set(nodes) - changed), read_history(path))]
 
 

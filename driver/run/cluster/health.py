@@ -13,6 +13,7 @@ from raftmon.driver.checkers.peers import APART_ADVICE
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.lifecycle import describe_split
 from raftmon.driver.run.cluster.members import VOTER
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
 from raftmon.monitor.control.client import read_counters
 from raftmon.setup.process.limits import START_S
@@ -110,7 +111,7 @@ def await_voters(cluster: Cluster, timeout_s: float, say: Callable[[str], None])
     from raftmon.driver.analysis.faults import list_faults
     from raftmon.driver.analysis.verdict.node_failures import list_hindrances
 
-    faults = list_faults(RunFacts(), cluster.folder.read_log(), cluster.read_counters())
+    faults = list_faults(RunFacts(), Recording(cluster.folder).log, cluster.read_counters())
     ends_s = [end_ns / 1e9 for _, end_ns in list_hindrances(faults) if end_ns is not None]
     deadline = max([began_s, *ends_s]) + allow_for_elections(cluster, cluster.start_limit_s)
     say(f"waiting for {', '.join(late)} to serve, for at most {deadline - began_s:.0f} s")

@@ -167,7 +167,7 @@ class FaultExecutor:
         history = read_history(folder.path)
         return [
             *run_checkers(folder, history, self._plan.config.workload, cluster.topology.node_names(), trusted=True),
-            *check_nodes(cluster.folder, history, facts, cluster.read_counters(), cluster.folder.read_log()),
+            *check_nodes(cluster.folder, history, facts, cluster.read_counters(), Recording(cluster.folder).log),
         ]
 
     def _must_recover(self) -> bool:

@@ -20,19 +20,12 @@ _UNITS_NS = {"ms": 1e6, "": 1e9, "m": 60e9, "h": 3600e9}
 _MOST_STROBES = 100_000
 
 
-def read_lost_data(event: Mapping[str, Any]) -> dict[str, str]:
-    """Return what the fault of an event ``fault started`` removed from each node's disk."""
-    if "lost_data" in event:
-        return dict(event["lost_data"])
-    effect = str(event.get("effect", ""))
-    return dict(_POWER_CUT.findall(effect)) if "power cut" in effect else {}
-
-
 def upgrade_event(line: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return a line of events.jsonl with the fields that a fault's start lacked, or had only in its sentence."""
     if line.get("event") != FaultStarted.NAME:
         return line
-    lost_data = {} if "lost_data" in line else read_lost_data(line)
+    effect = str(line.get("effect", ""))
+    lost_data = dict(_POWER_CUT.findall(effect)) if "power cut" in effect else {}
     fault_id = f"{UNKNOWN_ID}{line.get('time_ns')}"
     return {
         "lost_data": lost_data,
@@ -42,8 +35,13 @@ def upgrade_event(line: Mapping[str, Any]) -> Mapping[str, Any]:
     }
 
 
-def infer_clock_shifts(log: RunLog) -> list[ClockShifted]:
-    """Return what faults did to the wall clocks, for a run that has no such events."""
+def add_clock_shifts(log: RunLog) -> RunLog:
+    """Return a log with the events of its clock faults, if only their sentences say what they did to the clocks."""
+    shifts = [] if log.select(ClockShifted) else _infer_clock_shifts(log)
+    return RunLog([*log.written, *shifts]) if shifts else log
+
+
+def _infer_clock_shifts(log: RunLog) -> list[ClockShifted]:
     shifts = []
     for fault in log.faults:
         match = _CLOCK_FAULT.match(fault.started.effect or fault.started.sentence)
@@ -59,4 +57,4 @@ def infer_clock_shifts(log: RunLog) -> list[ClockShifted]:
             shifts.append(ClockShifted(time_ns=start_ns, nodes=nodes, offset_ns=strobe_ns, rate=rate))
         if fault.stop_ns is not None:
             shifts.append(ClockShifted(time_ns=fault.stop_ns, nodes=nodes))
-    return sorted(shifts, key=lambda shift: shift.time_ns)
+    return shifts

@@ -76,7 +76,8 @@ def test_an_attempt_at_a_scenario_is_told_with_its_issue(tmp_path, capsys):
     assert [report.index(words) for words in order] == sorted(report.index(words) for words in order)
     assert "UNKNOWN" not in report
     (folder.path / "events.jsonl").write_text(
-        '{"time_ns": 9000000000, "event": "monitor-started"}\n{"time_ns": 9500000000, "event": "a"}\n'
+        '{"time_ns": 9000000000, "event": "monitor-started", "queue": 1, "mode": "run", "pid": 2}\n'
+        '{"time_ns": 9500000000, "event": "a"}\n'
     )
     assert build_story(Recording(folder))["end"] == 1.0  # seconds of the run, not of the machine
     folder.save("results.json", {"valid": "unknown", "scenario": {**attempt, "outcome": "not shown", "sentence": None}})
@@ -104,7 +105,8 @@ def test_a_torn_or_odd_record_of_events_does_not_matter(tmp_path, capsys):
     folder = folder_of(tmp_path, 1)
     (folder.path / "events.jsonl").write_bytes(b'{"event": "node killed", "node": "n1", "time_ns": 3}\n[1]\n{"ev')
     (folder.path / "messages.sqlite").write_text(EVIL.encode("utf-8", "replace").decode())
-    assert main(["explain", str(folder.path), "--json"]) == 1
+    with pytest.warns(RuntimeWarning, match="left out line 2 of events.jsonl"):
+        assert main(["explain", str(folder.path), "--json"]) == 1
     assert json.loads(capsys.readouterr().out)[0]["wire"] == ["no Raft message was decoded"]
 
 

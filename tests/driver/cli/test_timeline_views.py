@@ -69,7 +69,7 @@ def test_repetitions_and_traces_are_shortened_and_members_are_named(run, ask):
 
 
 def test_one_node_keeps_the_faults_and_the_clusters_outage(run, ask):
-    killed = RunFolder(run).read_log().downtimes[0].node
+    killed = Recording.open(run).log.downtimes[0].node
     other = "n2" if killed == "n1" else "n1"
     text = ask("timeline", "--logs", "--ops", "--node", other).out
     assert set(re.findall(r"(n\d) log ", text)) == set(re.findall(r"through (n\d)", text)) == {other}

@@ -9,6 +9,7 @@ from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.finish import note_session
 from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 
@@ -41,7 +42,7 @@ def test_a_kill_and_a_pause_are_told_with_their_times(tmp_path: Path) -> None:
             {"event": "node resumed", "node": "n2", "time_ns": 14 * S},
         ],
     )
-    shown = list_shown_faults(Results(**facts.list_facts()), run.read_log())
+    shown = list_shown_faults(Results(**facts.list_facts()), Recording(run).log)
     told = [((each.period.start_ns - facts.began_ns) / S, each.fault.did, each.length) for each in shown]
     assert told == [(2, "killed n1", "to the end"), (3, "paused n2", "for 1.0 s")]
 
@@ -56,7 +57,7 @@ def test_each_kill_says_what_the_peers_saw_if_the_run_has_recorded_it(tmp_path: 
             {"event": "node killed", "node": "n3", "time_ns": 14 * S},
         ],
     )
-    remarks = [shown.remark for shown in list_shown_faults(Results(**facts.list_facts()), run.read_log())]
+    remarks = [shown.remark for shown in list_shown_faults(Results(**facts.list_facts()), Recording(run).log)]
     assert remarks == ["; peers saw silence", "; peers saw resets", ""]
 
 
@@ -79,7 +80,7 @@ def test_a_session_with_nothing_but_a_rule_does_not_count_from_the_boot(tmp_path
     (tmp_path / "monitor.json").write_bytes(orjson.dumps({"rule_windows": [window]}))
     run, facts = session(tmp_path, [], operations=0)
     assert facts.began_ns == 4873 * S
-    assert list_shown_faults(judge_run(run, facts), run.read_log()) == []
+    assert list_shown_faults(judge_run(run, facts), Recording(run).log) == []
 
 
 def test_what_follows_a_kill_is_not_said_to_come_without_faults(tmp_path: Path) -> None:

@@ -100,7 +100,7 @@ def test_a_users_rule_is_judged_alike_under_each_of_raftmons_names(own_run, tmp_
 def test_a_users_fault_does_not_change_the_members_by_its_name(tmp_path):
     (tmp_path / "isolate-member-n1.py").write_text(ISOLATES_N1)
     _, folder = run(tmp_path, "--fault", f"{tmp_path}/isolate-member-n1.py@0.2s..0.4s,member-remove@0.8s..1.2s")
-    assert [fault.started.changes_members for fault in folder.read_log().faults] == [False, True]
+    assert [fault.started.changes_members for fault in Recording(folder).log.faults] == [False, True]
 
 
 HALT_N2 = """

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from tests.support.command_line import raftmon
 
 pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
@@ -60,7 +60,7 @@ def test_the_example_kills_the_leader_at_its_message_and_ends_with_a_verdict(tmp
     assert "n1 killed by rule kill_at_a_message" in timeline
 
     # The kill ends n1's process at the time of the signal, not when the driver learns of it.
-    (end,) = RunFolder(folder).read_log().downtimes
+    (end,) = Recording.open(folder).log.downtimes
     assert (end.node, end.start_ns) == ("n1", end.cause.done_ns)
 
 

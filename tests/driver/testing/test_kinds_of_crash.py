@@ -6,6 +6,7 @@ import contextlib
 
 import pytest
 
+from raftmon.driver.storage.recording import Recording
 from raftmon.rules import kill
 from raftmon.setup.errors import InputError
 from raftmon.testing import Definite, Indefinite, eventually
@@ -80,14 +81,14 @@ def test_the_peers_kernel_sees_the_chosen_kind(cluster, monitor, tmp_path, way, 
             eventually(lambda: not count_connections(cluster, leader, victim), "the end of the connections", 5)
         else:
             assert count_connections(cluster, leader, victim) >= 4
-    assert cluster.inner.folder.read_log().downtimes[-1].cause.peers == options.get("peers", "resets")
+    assert Recording(cluster.inner.folder).log.downtimes[-1].cause.peers == options.get("peers", "resets")
 
 
 @pytest.mark.parametrize("name", ["restart-{node}", "wal-truncate(node={node},bytes=1)"])
 def test_a_fault_that_restarts_a_node_has_the_choice(cluster, name):
     cluster.wait_healthy()
     with cluster.fault(name.format(node=cluster.followers()[0]), peers="silence"):
-        assert cluster.inner.folder.read_log().downtimes[-1].cause.peers == "silence"
+        assert Recording(cluster.inner.folder).log.downtimes[-1].cause.peers == "silence"
 
 
 def test_an_unknown_kind_kills_nothing(cluster, monitor):

@@ -7,6 +7,7 @@ import contextlib
 import pytest
 
 from raftmon.adapters.raft_traits import with_early_snapshots
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing import load as load_module
 from raftmon.driver.testing.outcomes import BadVerdict, Ending
 from raftmon.driver.testing.scripts.raft.test_awkward_states import BROKEN_SNAPSHOTS
@@ -129,7 +130,7 @@ def test_a_rule_that_is_over_and_a_new_voter_end_the_oracles_period(cluster, mon
             watch.check()
         with monitor.rule("n1->n2 delay 1ms optional"):
             cluster.client("n1").write("x", 1)
-        eventually(lambda: cluster.inner.folder.read_log().select(RuleRemoved), "the end of the rule in the log")
+        eventually(lambda: Recording(cluster.inner.folder).log.select(RuleRemoved), "the end of the rule in the log")
         watch.check()
 
         watch = progress.watch()

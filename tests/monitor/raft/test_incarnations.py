@@ -17,7 +17,7 @@ from raftmon.monitor.raft.directory import Incarnations
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.recorder.run_notes import RunNotes
 from raftmon.setup.util.eventlog import open_event_log
-from raftmon.setup.util.events import NodeDataChanged, NodeStarted
+from raftmon.setup.util.events import ClockBegan, NodeDataChanged, NodeStarted, RuleSignalled
 from tests.monitor.raft.conformance.test_checker import ACK, FORGED, PIPELINE, append
 from tests.monitor.raft.wire import DATA, STREAM_ANSWER, A, B, Wire, chunk, frame, message, raftpb, stream_request
 from tests.support.run_logs import log_of_restarts
@@ -143,3 +143,12 @@ def test_a_run_s_driver_notes_whose_data_are_other_ones(tmp_path: Path) -> None:
     assert RunNotes.beside(tmp_path / "packets.pcapng").read_data_changes() == {}
     (tmp_path / "config.json").write_text(json.dumps({"monotonic_ns": 500, "wall_ns": 10_500}))
     assert RunNotes.beside(tmp_path / "packets.pcapng").read_data_changes() == {"n3": [11_000], "n2": [12_000]}
+
+
+def test_an_offset_moves_signals_like_other_events(tmp_path) -> None:
+    log = open_event_log(tmp_path / "events.jsonl", "driver")
+    log.record(ClockBegan(author="driver", at_ns=1, time_ns=1))
+    log.record(RuleSignalled(node="n1", what="killed", rule="r1", packet_ns=9, done_ns=10))
+    log.record(NodeStarted(node="n1", time_ns=20))
+    (downtime,) = RunNotes(tmp_path / "events.jsonl", 100).read_restarts().downtimes
+    assert (downtime.start_ns, downtime.stop_ns) == (110, 120)

@@ -1,10 +1,11 @@
 """Events are records, and one reader turns them into periods."""
 
-import dataclasses
 import subprocess
 import sys
+import typing
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from raftmon.setup.util import events
@@ -21,12 +22,12 @@ from raftmon.setup.util.events import (
     RuleSignalled,
     RuleSignalNoticed,
     Status,
-    parse_event,
+    convert_event,
 )
-from raftmon.setup.util.json_lines import json_lines
+from raftmon.setup.util.records import DamageWarning, read_intact_lines
 from raftmon.setup.util.run_log import RunLog
 
-SAMPLES = {"str": "killed", "int": 7, "float": 1.5, "bool": True, "list": [], "dict": {}, "Any": 1, "Literal": "leader"}
+SAMPLES = {str: "killed", int: 7, float: 1.5, bool: True, list: [], dict: {}, typing.Any: 1}
 KINDS = [kind for kind in vars(events).values() if isinstance(kind, type) and getattr(kind, "NAME", "")]
 
 
@@ -38,31 +39,56 @@ def signal(what, done_ns, kind=RuleSignalled, **fields):
     return kind(node="n1", what=what, rule="r1", packet_ns=done_ns - 1, done_ns=done_ns, **fields)
 
 
+def make_sample(declared):
+    origin = typing.get_origin(declared) or declared
+    if origin in SAMPLES:
+        return SAMPLES[origin]
+    first = typing.get_args(declared)[0]
+    return first if origin is typing.Literal else make_sample(first)
+
+
 def test_every_kind_is_read_back_as_it_was_written(tmp_path):
     written = []
     for kind in KINDS:
-        types = {field.name: field.type.partition("[")[0].removesuffix(" | None") for field in dataclasses.fields(kind)}
-        written.append(kind(**{name: SAMPLES[type_name] for name, type_name in types.items()}))
+        written.append(kind(**{field.name: make_sample(field.type) for field in msgspec.structs.fields(kind)}))
 
     log = open_event_log(tmp_path / "events.jsonl", "driver")
     for event in written:
         log.record(event)
 
     assert len(written) > 50
-    assert [parse_event(line) for line in json_lines(tmp_path / "events.jsonl")] == written
+    assert list(read_intact_lines(tmp_path / "events.jsonl", convert_event)) == written
 
 
 @pytest.mark.parametrize(
     "line",
     [
-        {"event": "a user's own", "time_ns": 1},
-        {"event": "node killed", "time_ns": 1},
-        {"event": "node killed", "node": ["n1"], "time_ns": 1},
-        {"event": "node killed", "node": "n1", "time_ns": "1"},
+        '{"event": "node killed", "time_ns": 1}',
+        '{"event": "node killed", "node": ["n1"], "time_ns": 1}',
+        '{"event": "node killed", "node": "n1", "time_ns": "1"}',
+        '{"event": "node killed", "node": "n1"}',
+        '{"event": "node kil',
+        "[]",
     ],
 )
-def test_unknown_and_damaged_lines_are_no_events(line):
-    assert parse_event(line) is None
+def test_a_damaged_line_is_named_and_left_out(tmp_path, line):
+    path = tmp_path / "events.jsonl"
+    path.write_text(line + '\n{"event": "node started", "node": "n1", "time_ns": 2}\n')
+    with pytest.warns(DamageWarning) as caught:
+        assert list(read_intact_lines(path, convert_event)) == [NodeStarted(node="n1", time_ns=2)]
+    assert "left out line 1 of events.jsonl" in str(caught[-1].message)
+
+
+def test_a_damaged_optional_field_does_not_hide_its_event():
+    with pytest.warns(DamageWarning, match="exit_code"):
+        event = convert_event({"event": "node died", "node": "n1", "time_ns": 1, "exit_code": "2"})
+    assert event == NodeDied(node="n1", time_ns=1)
+
+
+def test_a_users_own_event_and_a_growing_line_are_no_damage(tmp_path):
+    path = tmp_path / "events.jsonl"
+    path.write_text('{"event": "mine", "time_ns": 1}\n{"event": "node kil')
+    assert list(read_intact_lines(path, convert_event)) == []
 
 
 @pytest.mark.parametrize(
@@ -87,12 +113,6 @@ def test_a_signal_that_both_processes_log_counts_once():
     log = RunLog([signal("paused", 10), signal("paused", 10, RuleSignalNoticed), NodeResumed(node="n1", time_ns=30)])
     assert [event.describe() for event in log.events] == ["n1 paused by rule r1", "n1 resumed"]
     assert list_spans(log.pauses) == [(10, 30)]
-
-
-def test_an_offset_moves_signals_like_other_events():
-    lines = [{"event": event.event_name, **event.to_fields()} for event in (signal("killed", 10), signal("killed", 10))]
-    log = RunLog.from_lines([*lines, {"event": "node started", "node": "n1", "time_ns": 20}], 100)
-    assert list_spans(log.downtimes) == [(110, 120)]
 
 
 def test_signals_without_an_effect_are_left_out():

@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 
 import psutil
 
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import WorkloadBegan
 from tests.support.results import read_results
@@ -253,7 +254,7 @@ class _Hand:
 
     def look(self, pid: int) -> None:
         if self._steps and not self._began_ns and (folder := find_folder(self._store)):
-            self._began_ns = next((each.begin_ns for each in RunFolder(folder).read_log().select(WorkloadBegan)), 0)
+            self._began_ns = next((each.begin_ns for each in Recording.open(folder).log.select(WorkloadBegan)), 0)
         if self._steps and self._began_ns and self._read_clock_s() >= self._steps[0].at_s + self._late_s:
             step = self._steps.pop(0)
             if step.operation in ("freeze", "thaw"):

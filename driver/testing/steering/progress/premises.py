@@ -8,6 +8,7 @@ import sqlite3
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data
 from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.monitor.control.client import read_counters
@@ -38,7 +39,7 @@ def _is_damaged(cluster: TestCluster) -> bool:
 
 def _have_members_changed(cluster: TestCluster) -> bool:
     folder = cluster.inner.folder
-    log = folder.read_log()
+    log = Recording(folder).log
     by_fault = any(fault.started.changes_members for fault in log.faults)
     if by_fault or cluster.activity.forced_ns or log.select(MemberChanged):
         return True

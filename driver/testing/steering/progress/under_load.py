@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator
 from raftmon.adapters.capabilities import Inspect, capability
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.run.faults.base import Effect
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.rule_owners import is_user_rule
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.consequences import count_voters, cuts_links, undisturbed_majority
@@ -125,7 +126,7 @@ class LoadProgress:
 
     def _is_disturbed_since(self, since_ns: int) -> bool:
         """Whether the test has added a fault or rule, even one that is over, or has changed the members."""
-        events = self._cluster.inner.folder.read_log().events
+        events = Recording(self._cluster.inner.folder).log.events
         has_event = any(isinstance(event, _DISTURBANCES) and event.time_ns > since_ns for event in events)
         return has_event or not is_cluster_intact(self._cluster)
 

@@ -14,7 +14,7 @@ import pytest
 
 from raftmon.driver.run.clients.fleet import ClientFleet
 from raftmon.driver.run.spec import ClusterSpec, LoadSpec
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.node import is_paused
 from raftmon.setup.topology import Topology
@@ -287,7 +287,7 @@ def test_a_stall_of_a_host_is_in_the_events(fleets, tmp_path):
     os.kill(pid, signal.SIGCONT)
     fleet.stop()
     fleet.join()
-    assert any(stall.contains(stalled_ns) for stall in RunFolder(tmp_path).read_log().client_stalls)
+    assert any(stall.contains(stalled_ns) for stall in Recording.open(tmp_path).log.client_stalls)
 
 
 @pytest.mark.slow

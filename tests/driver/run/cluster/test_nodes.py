@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.run.cluster.restored_keys import clear_workload_keys
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.waiting import until
 from tests.driver.run.cluster.fake_system import SLEEP
 from tests.driver.run.cluster.simulation import NODES, list_node_events
@@ -46,7 +47,7 @@ def test_a_kill_that_does_not_choose_is_that_of_the_run(simulation, host, peers)
 
     cluster.kill("n2", host=host)
     assert ("dead-n2" in simulation.monitor.lines) == (peers == "silence")
-    assert cluster.folder.read_log().downtimes[-1].cause.peers == peers
+    assert Recording(cluster.folder).log.downtimes[-1].cause.peers == peers
 
 
 def test_a_node_stands_still_from_the_beginning_of_its_kill(simulation, monkeypatch):

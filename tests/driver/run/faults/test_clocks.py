@@ -14,6 +14,7 @@ import pytest
 
 from raftmon.driver.run.faults.base import receipt_of
 from raftmon.driver.run.faults.registry import make_fault
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Host
 from raftmon.setup.util.events import ClockShifted
@@ -167,7 +168,7 @@ def test_etcd_says_it_is_an_hour_later_while_the_cluster_serves(cluster: Any, cl
         assert effect.nodes == ("n1",)
         assert adapter.node_time(node, 5.0) - time.time() == pytest.approx(3600, abs=5)
     assert adapter.node_time(node, 5.0) - time.time() == pytest.approx(0, abs=5)
-    shifted, restored = cluster.inner.folder.read_log().select(ClockShifted)[-2:]
+    shifted, restored = Recording(cluster.inner.folder).log.select(ClockShifted)[-2:]
     assert (shifted.nodes, shifted.offset_ns, restored.offset_ns) == (["n1"], 3600 * 10**9, 0)
     assert shifted.log_bytes["n1/stdout.log"] > 0
     cluster.wait_healthy()

@@ -10,6 +10,7 @@ from raftmon.adapters.base import Definite
 from raftmon.driver.run.cluster import acts
 from raftmon.driver.run.faults.base import started
 from raftmon.driver.run.faults.registry import make_fault
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.waiting import until
 from tests.driver.run.cluster.simulation import NODES
 from tests.driver.run.cluster.virtual_time import KERNEL_POLL_S
@@ -35,7 +36,7 @@ def test_a_graceful_stop_begins_at_its_signal_and_the_downtime_at_the_exit(simul
 
     effect = started(fault, cluster, Random(1))
 
-    (downtime,) = cluster.folder.read_log().downtimes
+    (downtime,) = Recording(cluster.folder).log.downtimes
     assert effect.began_ns == downtime.signalled_ns <= downtime.start_ns - 50_000_000
 
 

@@ -11,6 +11,7 @@ from raftmon.driver.analysis.verdict.experiment import collect_warnings
 from raftmon.driver.run.cluster.leadership import WIRE, log_statuses
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultWorkers
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.waiting import eventually
 from tests.support.counters import make_counters
 
@@ -98,5 +99,5 @@ def test_a_fault_ends_when_the_user_heals_its_rules(cluster, monitor):
     crew.end()
 
     assert before_ns < record.stop_ns < after_ns
-    assert cluster.inner.folder.read_log().faults[-1].stop_ns == record.stop_ns
+    assert Recording(cluster.inner.folder).log.faults[-1].stop_ns == record.stop_ns
     assert "partial-partition ended early" in collect_warnings([record.to_json()], make_counters())[0]

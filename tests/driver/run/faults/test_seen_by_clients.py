@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.network import host_power
 from raftmon.setup.process.node import is_paused
 from raftmon.setup.util.waiting import eventually, until
@@ -184,6 +185,6 @@ def test_a_cut_at_the_sender_fails_the_send_and_counts_each_packet(cluster):
             sender.sendto(b"x", node)
     use(connect(cluster)).close()
 
-    (cut,) = cluster.inner.folder.read_log().sender_cuts
+    (cut,) = Recording(cluster.inner.folder).log.sender_cuts
     assert cut.links == ["c1->n1"]
     assert cut.start_ns < cut.stop_ns

@@ -14,6 +14,7 @@ from raftmon.driver.cli import compare, main
 from raftmon.driver.scenarios.experiments.reckon import COMPARED
 from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, Course, read_run
 from raftmon.driver.scenarios.experiments.throughput_figure import draw_throughput
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
 from raftmon.driver.trials.single_run import RunRow
 from tests.support.results import read_results
@@ -143,7 +144,7 @@ def test_a_compared_run_has_the_figures_of_its_own_results(tmp_path, capsys):
     assert results["faults"][0]["receipt"]["verdict"] == "confirmed"
 
     course = read_run(folder, "etcd").course
-    assert len(course.faults_s) == len(folder.read_log().sender_cuts) > 0
+    assert len(course.faults_s) == len(Recording(folder).log.sender_cuts) > 0
     responses = [event for event in json_lines(folder.history) if event["type"] == "ok"]
     bins = [(event["time_ns"] - results["began_ns"]) // 500_000_000 for event in responses]
     assert course.answers_per_s == [2 * bins.count(number) for number in range(6)]
