@@ -10,7 +10,7 @@ async function sendTrace(index) {
 }
 
 function passFragment() {
-  if (location.hash) frame.contentWindow.location.replace(frame.src + location.hash);
+  if (location.hash) frame.contentWindow.postMessage({ fragment: location.hash.slice(1) }, "*");
 }
 
 window.addEventListener("message", ({ source, data }) => {
@@ -19,6 +19,7 @@ window.addEventListener("message", ({ source, data }) => {
   if (typeof data.fragment === "string") history.replaceState(null, "", location.pathname + (data.fragment && `#${data.fragment}`));
 });
 window.addEventListener("hashchange", passFragment);
-passFragment();
-frame.addEventListener("load", () => frame.contentWindow.focus()); // so that the keys scroll the report
-frame.contentWindow.focus();
+window.addEventListener("load", () => { // which waits for the frame
+  passFragment();
+  frame.contentWindow.focus(); // so that the keys scroll the report
+});

@@ -9,20 +9,24 @@ const WRITING_PAUSE_MS = 200; // browsers limit how often a page may change its 
 class ViewAddress {
   constructor(page) {
     this.page = page;
-    this.given = location.hash;
+    this.given = location.hash.slice(1);
     this.opening = null; // the view of a page without a fragment; null until the page is loaded
-    this.written = "";
+    this.written = this.given;
     this.isPending = false;
-    window.addEventListener("hashchange", () => {
-      this.given = location.hash;
-      if (this.opening !== null) this.restore();
-    });
+    window.addEventListener("hashchange", () => this.take(location.hash.slice(1)));
+    window.addEventListener("message", ({ source, data }) => source === window.parent && data.fragment && this.take(data.fragment));
+  }
+
+  /** Take a fragment from the address bar, or from the page of the store that frames this one (frame.js). */
+  take(fragment) {
+    this.given = this.written = fragment;
+    if (this.opening !== null) this.restore();
   }
 
   /** Show the view of the address that the reader gave. A page calls this when it has its data. */
   async restore() {
     this.opening ??= this.describe();
-    const fields = new URLSearchParams(this.given.slice(1));
+    const fields = new URLSearchParams(this.given);
     if (!fields.size) return;
     const { page } = this;
     const { inspector } = page;
