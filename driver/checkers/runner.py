@@ -8,12 +8,8 @@ limits or are bounded by its size (``stops_by_itself``): children would take mos
 
 from __future__ import annotations
 
-import contextlib
-import gc
 import os
 import pickle
-import signal
-import sys
 import time
 import traceback
 from functools import partial
@@ -24,8 +20,9 @@ from raftmon.driver.checkers.base import UNDERSTOOD, Checker, Result, Valid, sto
 from raftmon.driver.checkers.coverage import extent_of, with_extent
 from raftmon.driver.histories.history import History
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
+from raftmon.setup.process.forked_call import ForkedCall, NoResult
 from raftmon.setup.process.limits import limit_memory
-from raftmon.setup.process.python_child import end_with_parent, fork, how_it_ended
+from raftmon.setup.process.python_child import how_it_ended
 
 TIMEOUT_S = 60.0
 MEMORY_MB = 4000.0
@@ -113,62 +110,27 @@ def _check_catching_errors(checker: Checker, history: History) -> Result:
 
 def _in_child(checker: Checker, history: History, timeout_s: float | None, memory_mb: float | None) -> Result:
     """Run a checker in a forked child, which sends its result through a pipe, and is killed if it takes too long."""
-    from multiprocessing.connection import Pipe  # it takes longer to import than most checks
-
-    reader, writer = Pipe(duplex=False)
-    sys.stdout.flush()
-    sys.stderr.flush()
-    child = fork()
-    if child == 0:
-        status = 1
-        try:
-            reader.close()
-            writer.send_bytes(_work(checker, history, memory_mb))
-            status = 0
-        finally:
-            os._exit(status)  # no atexit, and no flushing of the parent's buffers
-
-    writer.close()
-    data = b""
-    finished = False
-    try:
-        finished = reader.poll(None if timeout_s is None else timeout_s * _HARD_LIMIT_SHARE)
-        with contextlib.suppress(EOFError):  # the child ended without a result
-            data = reader.recv_bytes() if finished else b""
-    finally:
-        reader.close()
-        if not finished:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(child, signal.SIGKILL)
-        _, status = os.waitpid(child, 0)
-    if data:
-        result: Result = pickle.loads(data)
-        return result
-
     subject = f"unknown: the checker {checker.name}"
-    if not finished:
-        return unknown(checker, f"{subject} was not done after {timeout_s:g} s", Advice.RAISE_LIMITS)
-    if os.WIFSIGNALED(status):
-        return unknown(checker, f"{subject} {how_it_ended(-os.WTERMSIG(status))}", Advice.CHECK_AGAIN)
+    with ForkedCall(partial(_work, checker, history, memory_mb), prints_errors=False) as call:
+        if not call.is_done(None if timeout_s is None else timeout_s * _HARD_LIMIT_SHARE):
+            return unknown(checker, f"{subject} was not done after {timeout_s:g} s", Advice.RAISE_LIMITS)
+        try:
+            result: Result = pickle.loads(call.wait())
+        except NoResult as ended:
+            status = ended.status
+        else:
+            return result
+
+    if status < 0:
+        return unknown(checker, f"{subject} {how_it_ended(status)}", Advice.CHECK_AGAIN)
     if memory_mb is None:
         return unknown(checker, f"{subject} ended without a result")
     return unknown(checker, f"{subject} ended without a result (limit {memory_mb:g} MB)", Advice.RAISE_LIMITS)
 
 
-def _end_if_forked(checker_pid: int, number: int, _frame: object) -> None:
-    """Leave a signal to the checker's parent. SIG_IGN would also keep the checker from ending its own processes."""
-    if os.getpid() != checker_pid:
-        os._exit(128 + number)
-
-
 def _work(checker: Checker, history: History, memory_mb: float | None) -> bytes:
     """Run the checker in the child, and return the result as bytes."""
     os.dup2(2, 1)  # a checker's output must not mix with raftmon's, which may be JSON
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        if callable(signal.getsignal(number)):
-            signal.signal(number, partial(_end_if_forked, os.getpid()))
-    gc.freeze()  # a garbage collection of the history would copy all its pages
-    end_with_parent(signal.SIGKILL)
     if memory_mb is not None:
         limit_memory(int(memory_mb * 1e6))
     try:

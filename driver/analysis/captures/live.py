@@ -7,16 +7,12 @@ the newer one was written at most a minute before.
 
 from __future__ import annotations
 
-import gc
-import multiprocessing
 import signal
 import sys
 import time
 from collections import deque
 from collections.abc import Sequence
 from functools import partial
-from multiprocessing.connection import Connection
-from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import IO, NamedTuple
 
@@ -33,6 +29,7 @@ from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.process.forked_call import ForkedCall, NoResult
 
 _CHECK_INTERVAL_NS = 5_000_000_000
 _POLL_NS = 200_000_000
@@ -80,8 +77,7 @@ class ClientWatch:
         self._packets = self._dropped = 0
         self._stop_requested_ns = 0
 
-        self._process: BaseProcess | None = None
-        self._result_pipe: Connection | None = None
+        self._check: ForkedCall[_CheckResults] | None = None
         self._began_ns = time.monotonic_ns()
         self._reported_until_ns = self._began_ns
         self._check_began_ns = self._began_ns
@@ -143,8 +139,8 @@ class ClientWatch:
 
     def _poll_checks(self, now_ns: int) -> None:
         """Take the result of the last check if it is there, and begin the next one if it is time."""
-        if self._result_pipe is not None:
-            if not self._result_pipe.poll():
+        if self._check is not None:
+            if not self._check.is_done():
                 if self._observed.size > 3 * _MAX_OPERATIONS:  # more than can be checked
                     self._skip_backlog(now_ns)
                 return
@@ -182,20 +178,9 @@ class ClientWatch:
 
     def _start_check(self, now_ns: int) -> None:
         """Let a new process check the operations that are known. It has a copy of all memory."""
-        context = multiprocessing.get_context("fork")
-        self._result_pipe, answers = context.Pipe(duplex=False)
-        self._process = context.Process(target=self._check, args=(answers,), daemon=True)
-        self._process.start()
-        answers.close()
+        self._check = ForkedCall(self._run_checkers)
         self._check_began_ns = now_ns
         self._submitted_operations = self._observed.operations
-
-    def _check(self, answers: Connection) -> None:
-        """Run the checkers in the forked process, and send their results. Only the parent reacts to Ctrl-C."""
-        signal.signal(signal.SIGINT, signal.SIG_IGN)
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        gc.freeze()
-        answers.send(self._run_checkers())
 
     def _run_checkers(self) -> _CheckResults:
         """Check the recent operations. Return the results, and the delays of the late reads not yet reported."""
@@ -223,17 +208,13 @@ class ClientWatch:
         return results, late
 
     def _receive_results(self) -> _CheckResults:
-        assert self._result_pipe is not None
-        assert self._process is not None
-        try:
-            results: _CheckResults = self._result_pipe.recv()
-        except EOFError as error:
-            self._process.join()
-            raise RaftmonError(f"the check of the operations ended with status {self._process.exitcode}") from error
-        self._process.join()
-        self._result_pipe.close()
-        self._result_pipe = self._process = None
-        return results
+        assert self._check is not None
+        with self._check as check:
+            self._check = None
+            try:
+                return check.wait()
+            except NoResult as ended:
+                raise RaftmonError(f"the check of the operations ended with status {ended.status}") from ended
 
     def _report_check(self, results: list[Result], late_ns: list[int]) -> None:
         """Report a check: one line, and the operations that no order explains."""
@@ -274,7 +255,7 @@ class ClientWatch:
 
     def _conclude(self) -> int:
         """Check the operations since the last check, and report the results of all checks."""
-        if self._result_pipe is not None:
+        if self._check is not None:
             self._report_check(*self._receive_results())
         self._table.finish()
         if self._observed.operations > self._reported_operations:
