@@ -124,7 +124,7 @@ def _read_matrix(arguments: argparse.Namespace) -> Matrix:
         errors = []
         for system in systems:
             try:
-                check_matrix(replace(matrix, systems=(system,), faults=(fault,)))
+                check_matrix(matrix.change(systems=(system,), faults=(fault,)))
             except InputError as error:
                 errors.append(error)
         if len(errors) == len(systems):

@@ -18,8 +18,10 @@ git bisect run raftmon bisect nats-late-ack --here --build 'go build .' --binary
 from __future__ import annotations
 
 import argparse
+import contextlib
 import sys
 import traceback
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -52,6 +54,7 @@ from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import check_store, find_run
 from raftmon.driver.storage.trust import check_code
 from raftmon.driver.trials.oracle import Oracle
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.errors import EXIT_UNKNOWN, InputError, RaftmonError
 from raftmon.setup.plugins.registry import is_file
 
@@ -74,7 +77,7 @@ def parser(options: CommandParser) -> None:
     options.add("--attempts N", f"maximum attempts for one answer ({usual})", int)
     options.add("--minutes M", "with --run: how long shrinking takes", duration_in("m"), default=15.0)
     options.add_trust("with --run: ")
-    options.share("json", jobs=2)
+    options.share("json", "dask", jobs=2)
     options.add_start_timeout(default=None)
     options.add_store()
     options.group("releases")
@@ -103,8 +106,11 @@ def main(arguments: argparse.Namespace) -> int:
     """Search for the release or commit that introduced or fixed a bug, and print it."""
     if arguments.here:
         return _test_checkout(arguments)
+    with _open_config(arguments) as config:
+        return _bisect(arguments, config)
 
-    config = _read_config(arguments)
+
+def _bisect(arguments: argparse.Namespace, config: BisectConfig) -> int:
     scenario = config.loaded.scenario
     say(f"{scenario.name}: {scenario.title}")
 
@@ -149,7 +155,8 @@ def _test_checkout(arguments: argparse.Namespace) -> int:
     """Test the checkout in the current folder, and return the exit status for ``git bisect run``."""
     try:
         build = _read_build(arguments)
-        has_bug = checkout_has_bug(_read_config(arguments), build, Path.cwd(), say, partial(print, flush=True))
+        with _open_config(arguments) as config:
+            has_bug = checkout_has_bug(config, build, Path.cwd(), say, partial(print, flush=True))
     except RaftmonError as error:
         print(f"raftmon bisect: {error}", file=sys.stderr)
         return STOP_GIT
@@ -184,8 +191,9 @@ def _read_commits(arguments: argparse.Namespace, repository: Repository) -> list
     return repository.list_commits(good, bad)
 
 
-def _read_config(arguments: argparse.Namespace) -> BisectConfig:
-    """Check the options that all kinds of bisection have, and load the scenario."""
+@contextlib.contextmanager
+def _open_config(arguments: argparse.Namespace) -> Iterator[BisectConfig]:
+    """Check the options that all kinds of bisection have, load the scenario, and keep a pool for its attempts."""
     check_count("--attempts", arguments.attempts)
     check_count("--jobs", arguments.jobs)
     if (arguments.scenario is None) == (arguments.run is None):
@@ -195,7 +203,8 @@ def _read_config(arguments: argparse.Namespace) -> BisectConfig:
     loaded = load_scenario(arguments.scenario or _find_scenario_of_run(arguments))
     if arguments.start_timeout is not None:
         loaded = replace(loaded, scenario=replace(loaded.scenario, start_timeout_s=arguments.start_timeout))
-    return BisectConfig(loaded, arguments.store, arguments.jobs, arguments.attempts)
+    with TrialPool(arguments.store, say, jobs=arguments.jobs, dask=arguments.dask) as pool:
+        yield BisectConfig(loaded, pool, arguments.attempts)
 
 
 def _find_scenario_of_run(arguments: argparse.Namespace) -> str:
@@ -214,8 +223,9 @@ def _find_scenario_of_run(arguments: argparse.Namespace) -> str:
         return str(target)
 
     config = replayed(folder, trusted=arguments.trust)
-    oracle = Oracle(frozenset(), arguments.store, say)
-    shrunk = shrink(folder, config, target=target, minutes=arguments.minutes, trials=3, oracle=oracle)
+    with TrialPool(arguments.store, say, dask=arguments.dask) as pool:
+        oracle = Oracle(frozenset(), pool, say)
+        shrunk = shrink(folder, config, target=target, minutes=arguments.minutes, trials=3, oracle=oracle)
     if shrunk.path is None:
         raise RaftmonError(f"{folder.path} gives no scenario to bisect with: {shrunk.why_not}")
     return shrunk.path

@@ -33,7 +33,7 @@ from raftmon.driver.releases.regression import (
 )
 from raftmon.driver.storage.output_kinds import CHANGE_COMMENT
 from raftmon.driver.trials.matrix import split_list
-from raftmon.driver.trials.sweep import junit
+from raftmon.driver.trials.tables import junit
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID
 from raftmon.setup.util.atomic_write import write_whole
 
@@ -50,7 +50,8 @@ def parser(options: CommandParser) -> None:
     further = f"default: {MOST_RUNS}"
     options.add("--most-runs N", f"runs of each server if their results differ ({further})", int, default=MOST_RUNS)
     options.add("--markdown FILE", "also write the answer as a comment for the pull request", CHANGE_COMMENT)
-    options.share("junit", "json", "options", workload="register", seed=1, timeout="10m")
+    options.add("--resume", "continue the same command after an interruption")
+    options.share("dask", "junit", "json", "options", workload="register", seed=1, timeout="10m")
     options.add_store()
 
 
@@ -74,8 +75,10 @@ def main(arguments: argparse.Namespace) -> int:
         seed=arguments.seed,
         timeout_s=timeout_s,
         options=arguments.options,
+        dask=arguments.dask,
+        resume=arguments.resume,
     )
-    check_cells(config.plan_runs(faults, 1))
+    check_cells(trial.cell for trial in config.plan_runs(faults, 1))
 
     check = ChangeCheck(config)
     with StoreRoom(arguments.store) as room:

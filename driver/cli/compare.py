@@ -27,9 +27,10 @@ from raftmon.adapters.registry import system_kind
 from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.console import machine, print_json, say, show
 from raftmon.driver.cli.ignored_options import warn_of_ignored
-from raftmon.driver.cli.run_options import check_matrix, make_run_parser
+from raftmon.driver.cli.run_options import check_cells, check_matrix, make_run_parser
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import parts_of
+from raftmon.driver.run.faults.schedule import join_faults
 from raftmon.driver.scenarios.experiments.campaign import (
     CampaignConfig,
     run_campaign,
@@ -41,22 +42,34 @@ from raftmon.driver.scenarios.experiments.published import (
     contender,
     experiment,
 )
-from raftmon.driver.scenarios.experiments.ranking import METHOD, rank_failovers
+from raftmon.driver.scenarios.experiments.ranking import FAILOVER, METHOD, OUTAGE, Measure, Sample, rank_systems
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, list_compared_options
-from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, locate_comparison, observe_systems
+from raftmon.driver.scenarios.experiments.settings import describe_shared_settings, find_why_no_failovers
+from raftmon.driver.scenarios.experiments.side_by_side import (
+    ComparedRun,
+    Comparison,
+    locate_comparison,
+    observe_systems,
+)
 from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, list_axes, markdown, spread
 from raftmon.driver.scenarios.experiments.throughput_figure import draw_throughput
 from raftmon.driver.storage.output_kinds import COMPARISON_TABLE, FIGURE
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.matrix import Matrix, asked_system
-from raftmon.driver.trials.single_run import LEGEND, RunRow
-from raftmon.driver.trials.sweep import csv_text, exit_status
+from raftmon.driver.trials.tables import csv_text, exit_status
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.driver.wrapping import print_wrapped
 from raftmon.setup.errors import EXIT_UNKNOWN, InputError
 from raftmon.setup.util.atomic_write import write_whole
+from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.user_text import read_user_text
 
 DEFAULT_SYSTEMS = "etcd@3.4.23,etcd@3.5.30,nats@2.9.10,pysyncobj@0.3.17,zookeeper,ovsdb,dqlite,hashicorp-raft"
+_LEGEND = (
+    "Figures are medians, with their ranges in parentheses. A run counts with its longest failover (from a leader's "
+    "last majority to the next leader's first commit), its longest outage (no client gets a response, which includes "
+    "their timeouts), and the increase of Raft's term."
+)
 _WHICH_FIGURE = "A gap is the longest time without a response. Gaps and outages include the clients' timeouts."
 
 
@@ -80,16 +93,18 @@ def compare_scenarios(arguments: argparse.Namespace) -> int:
         experiments=scenarios,
         systems=systems,
         store=arguments.store,
-        record=arguments.csv or arguments.store / "compared.csv",
-        resume=bool(arguments.csv or arguments.resume),
+        csv=arguments.csv,
+        resume=arguments.resume,
         repeat=arguments.repeat,
         seed=arguments.seed,
         jobs=arguments.jobs,
+        dask=arguments.dask,
         cut_s=arguments.cut,
         after_s=arguments.after,
         stop_after_s=arguments.stop_after,
         start_timeout_s=arguments.start_timeout,
     )
+    check_store(arguments.store)
     runs = run_campaign(config, say)
 
     if arguments.svg is not None:
@@ -172,12 +187,12 @@ def parser(options: CommandParser) -> None:
     options.add("--svg FILE", "a figure of the throughput over time; with --scenarios, of the outages", FIGURE)
     options.add("--markdown FILE", "scenarios: write the tables into the marked part of this page", Path)
     options.add("--resume", "continue the same command after an interruption")
-    options.share("json", repeat=1, seed=1, jobs=1)
+    options.share("json", "dask", repeat=1, seed=1, jobs=1)
     options.add_start_timeout()
     options.add_store()
     options.add(
         "options",
-        "after --: options of raftmon run; --fault replaces reckon's experiments",
+        "after --: options of raftmon run; --fault replaces reckon's experiments, and with --systems also its settings",
         nargs="*",
         metavar="OPTION",
     )
@@ -225,8 +240,8 @@ def _print_experiments() -> None:
     show(table)
 
 
-def _plan_runs(arguments: argparse.Namespace) -> Matrix:
-    """Return the user's run on each system if it has a fault, or else reckon's experiments. Raises InputError."""
+def _plan_comparison(arguments: argparse.Namespace) -> Comparison:
+    """Return reckon's experiments and settings, as far as the user has not replaced them. Raises InputError."""
     systems = _split_names(arguments.systems or "etcd-no-pre-vote,etcd-pre-vote")
     if arguments.options and not arguments.options[0].startswith("-"):
         raise InputError(
@@ -238,70 +253,101 @@ def _plan_runs(arguments: argparse.Namespace) -> Matrix:
 
     options = ("--start-timeout", f"{arguments.start_timeout:g}", *arguments.options)
     matrix = Matrix(tuple(systems), repeat=arguments.repeat, seed=arguments.seed, options=options)
-    given = make_run_parser().parse_args(arguments.options).given_options
-    if "--fault" in given or "--replay" in given:
-        return matrix
-    return dataclasses.replace(
-        matrix,
-        workloads=("uniform",),
-        faults=tuple(FAILURES[name] for name in COMPARED),
-        options=(*list_compared_options(given), *options),
+    run_arguments = make_run_parser().parse_args(arguments.options)
+    if run_arguments.replay is not None:
+        raise InputError("--replay would repeat one run for all systems: give that run's options instead")
+    fault = join_faults(run_arguments.fault) if run_arguments.fault else ""
+    if fault == "none":
+        raise InputError("--fault none leaves no failover to compare: name a fault, or use raftmon sweep")
+    if fault and arguments.systems:
+        return Comparison(matrix, fault)
+
+    matrix = matrix.change(
+        workloads=("uniform",), options=(*list_compared_options(run_arguments.given_options), *options)
     )
+    if not fault:
+        matrix = matrix.change(faults=tuple(FAILURES[name] for name in COMPARED))
+    return Comparison(matrix, fault, has_reckons_timers=True)
 
 
 def _compare_systems(arguments: argparse.Namespace) -> int:
     """Make the same runs on each system, show the measurements, and return the exit status of the worst verdict."""
-    matrix = _plan_runs(arguments)
+    comparison = _plan_comparison(arguments)
+    matrix = comparison.matrix
     if arguments.csv is not None:
         COMPARISON_TABLE.refuse_foreign(arguments.csv)
     check_store(arguments.store)
     for warning in check_matrix(matrix):
         say(f"raftmon compare: warning: {warning}")
-    runs = observe_systems(matrix, arguments.store, say, resume=arguments.resume, jobs=arguments.jobs)
+
+    plans = check_cells(comparison.plan_trial(cell).cell for cell in matrix.change(repeat=1).cells())
+    why_no_failovers = next(filter(None, map(find_why_no_failovers, plans)), "")
+    if why_no_failovers:
+        say(f"raftmon compare: {why_no_failovers}, so the clients' outages are ranked in place of the failovers")
+    with TrialPool(arguments.store, say, jobs=arguments.jobs, dask=arguments.dask) as pool:
+        runs = observe_systems(comparison, pool, say, resume=arguments.resume)
 
     if arguments.json:
         print_json({system: [run.to_json() for run in runs if run.system == system] for system in matrix.systems})
     else:
-        _print_comparison(runs)
+        print_wrapped(describe_shared_settings(plans) + "\n")
+        _print_comparison(runs, OUTAGE if why_no_failovers else FAILOVER)
     for run in runs:
         for warning in run.warnings:
             say(f"{run.experiment} on {run.system}, seed {run.seed}: {warning}")
 
-    rows = [run.to_json() for run in runs]
     if arguments.csv is not None:
+        rows = [run.to_json() for run in runs]
         write_whole(arguments.csv, csv_text(rows, list(rows[0]), "\n"))
-    figure = arguments.svg or locate_comparison(matrix, arguments.store) / "throughput.svg"
-    write_whole(figure, draw_throughput(runs))
-    say(f"figure: {figure}")
-    return exit_status(rows, len(rows))
+    if drawn := [run for run in runs if run.course.answers_per_s]:
+        figure = arguments.svg or locate_comparison(matrix, arguments.store) / "throughput.svg"
+        write_whole(figure, draw_throughput(drawn))
+        say(f"figure: {figure}")
+    else:
+        say("there is no figure, because no run could be measured")
+    return exit_status([run.row for run in runs], len(runs))
 
 
-def _print_comparison(runs: Sequence[ComparedRun]) -> None:
-    """Print for each experiment a table with a row per system, and which system fails over faster."""
-    experiments: dict[str, dict[str, list[RunRow]]] = {}
-    for run in runs:
-        experiments.setdefault(run.experiment, {}).setdefault(run.system, []).append(run.row)
+def _print_comparison(runs: Sequence[ComparedRun], measure: Measure) -> None:
+    """Print for each experiment a table with a row per system, and what the runs show."""
+    experiments = group_pairs((run.experiment, run) for run in runs)
+    columns = ["kept its\nleader", "failover (ms)", "outage (ms)", "new\nterms"]
+    if measure is OUTAGE:
+        columns.remove("failover (ms)")
 
-    for name, by_system in experiments.items():
-        table = _make_table(("runs with\nfailover", "failover (ms)", "outage (ms)", "new\nterms"))
-        table.title = COMPARED.get(name)
-        for system, rows in by_system.items():
-            table.add_row(*_format_runs(system, rows))
+    for name, runs_of_experiment in experiments.items():
+        by_system = group_pairs((run.system, run) for run in runs_of_experiment)
+        table = _make_table(columns)
+        for system, runs_of_system in by_system.items():
+            table.add_row(*_format_runs(system, runs_of_system, measure))
+        print_wrapped(COMPARED.get(name, name))
         show(table, 120)
-        if len(by_system) > 1:
-            failovers = {system: [row.longest_failover_ms for row in rows] for system, rows in by_system.items()}
-            print_wrapped(rank_failovers(failovers, len(experiments)))
+
+        samples = {system: _make_sample(runs_of_system, measure) for system, runs_of_system in by_system.items()}
+        if result := rank_systems(samples, measure, len(experiments)):
+            print_wrapped(result)
         print()
-    print_wrapped(f"{LEGEND} Ranges are in parentheses.\n{METHOD}")
+    print_wrapped(f"{_LEGEND}\n{METHOD}")
 
 
-def _format_runs(system: str, rows: Sequence[RunRow]) -> Iterator[str]:
+def _make_sample(runs: Sequence[ComparedRun], measure: Measure) -> Sample:
+    kept_leader = sum(run.kept_leader is True for run in runs)
+    if measure is OUTAGE:
+        outages_ms = [run.outage_ms for run in runs if run.outage_ms is not None]
+        return Sample(len(runs), outages_ms, kept_leader, sum(bool(run.row.outage_at_least) for run in runs))
+    failovers_ms = [run.failover_ms for run in runs if run.failover_ms is not None]
+    return Sample(len(runs), failovers_ms, kept_leader, sum(run.is_unfinished for run in runs))
+
+
+def _format_runs(system: str, runs: Sequence[ComparedRun], measure: Measure) -> Iterator[str]:
     """Yield the cells of a system's row. Its name is followed by the verdicts other than *valid*."""
-    verdicts = Counter(row.verdict for row in rows if row.verdict != "valid")
+    verdicts = Counter(run.row.verdict for run in runs if run.row.verdict != "valid")
     yield ", ".join([system, *(f"{count} {verdict}" for verdict, count in verdicts.items())])
-    failovers_ms = [row.longest_failover_ms for row in rows if row.longest_failover_ms is not None]
-    yield f"{len(failovers_ms)} of {len(rows)}"
-    yield spread(failovers_ms, style=".0f")
-    outages = spread([row.outage_ms or 0 for row in rows], style=".0f")
-    yield qualify(outages, at_least=any(row.outage_at_least for row in rows))
-    yield spread([row.terms for row in rows if row.terms is not None])
+
+    kept = [run.kept_leader for run in runs if run.kept_leader is not None]
+    yield f"{sum(kept)} of {len(kept)}" if kept else "–"
+    if measure is FAILOVER:
+        yield spread(_make_sample(runs, FAILOVER).lengths_ms, style=".0f")
+    outages = _make_sample(runs, OUTAGE)
+    yield qualify(spread(outages.lengths_ms, style=".0f"), at_least=outages.unfinished > 0)
+    yield spread([run.row.terms for run in runs if run.row.terms is not None])

@@ -70,7 +70,7 @@ def parser(options: CommandParser) -> None:
         "its official client; for one scenario that is an API program",
         BUG_REPORT,
     )
-    options.share("json", repeat=1, jobs=_AT_ONCE, seed=1)
+    options.share("json", "dask", repeat=1, jobs=_AT_ONCE, seed=1)
     options.add_start_timeout(default=None)  # a scenario may say it itself
     options.add_store()
 
@@ -106,6 +106,7 @@ def main(arguments: argparse.Namespace) -> int:
             repeat=arguments.repeat,
             seed=arguments.seed,
             jobs=arguments.jobs,
+            dask=arguments.dask,
             resume=arguments.resume,
         )
         with until_full(arguments.store):

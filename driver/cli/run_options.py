@@ -7,7 +7,6 @@ import os
 import secrets
 import sys
 from collections.abc import Iterable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -232,7 +231,7 @@ def draw_seed(arguments: argparse.Namespace) -> None:
 
 def check_matrix(matrix: Matrix) -> list[str]:
     """Return warnings about options that have no effect. Raises InputError if a cell of the matrix cannot be run."""
-    plans = check_cells(replace(matrix, repeat=1).cells())
+    plans = check_cells(matrix.change(repeat=1).cells())
     return describe_ignored_in_matrix(matrix, make_run_parser().parse_args(list(matrix.options)), plans)
 
 

@@ -10,8 +10,6 @@ raftmon sweep --matrix nightly.toml --dask tls://10.0.0.1:8786 --resume --junit 
 from __future__ import annotations
 
 import argparse
-import contextlib
-import dataclasses
 from pathlib import Path
 from typing import Any
 
@@ -22,10 +20,11 @@ from raftmon.driver.cli.run_options import check_matrix
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.storage.output_kinds import PARQUET, SWEEP_TABLE
 from raftmon.driver.storage.run_folder import check_store
-from raftmon.driver.trials.campaign import workers
-from raftmon.driver.trials.matrix import LISTS, Cell, Matrix, split_list
-from raftmon.driver.trials.single_run import RunRow
-from raftmon.driver.trials.sweep import KEEP, csv_text, exit_status, junit, open_sweep, summary_table, write_parquet
+from raftmon.driver.trials.matrix import LISTS, Matrix, split_list
+from raftmon.driver.trials.run_trial import RunTrial
+from raftmon.driver.trials.sweep import KEEP, Sweep, open_sweep
+from raftmon.driver.trials.tables import csv_text, exit_status, flatten_entry, junit, summary_table, write_parquet
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import write_whole
 
@@ -73,7 +72,7 @@ def _read_matrix(arguments: argparse.Namespace) -> Matrix | None:
         fields["nodes"] = tuple(map(int, fields["nodes"]))
 
     if arguments.matrix is not None:
-        return dataclasses.replace(Matrix.from_toml(arguments.matrix), **fields)
+        return Matrix.from_toml(arguments.matrix).change(**fields)
     if arguments.resume and not fields:
         return None
     return Matrix(**fields)
@@ -88,21 +87,14 @@ def main(arguments: argparse.Namespace) -> int:
         for warning in check_matrix(matrix):
             say(f"raftmon sweep: warning: {warning}")
 
-    def report_run(cell: Cell, row: RunRow, where: str) -> None:
-        say(f"{row.verdict:<8} {cell.key}  ({where})")
-        if row.verdict != "valid":
-            say(f"         {row.sentence}\n         {row.path or ''}")
+    with open_sweep(arguments.store, arguments.name, matrix, resume=arguments.resume) as sweep:
+        try:
+            _run_missing(arguments, sweep, timeout_s)
+        except KeyboardInterrupt:
+            say("interrupted: --resume continues it")
 
-    with contextlib.closing(open_sweep(arguments.store, arguments.name, matrix, resume=arguments.resume)) as sweep:
-        say(f"{sweep.folder}: {sweep.matrix.count} runs, {len(sweep.missing())} to do")
-        with workers(arguments.dask, arguments.jobs, say) as pool:
-            try:
-                with until_full(arguments.store):
-                    sweep.run(pool, arguments.store, timeout_s, arguments.keep, report_run)
-            except KeyboardInterrupt:
-                say("interrupted: --resume continues it")
-
-        rows = sweep.rows()
+        entries = sweep.read_entries()
+        rows = list(map(flatten_entry, entries))
         for path in (sweep.folder / "runs.csv", arguments.csv):
             if path is not None:
                 write_whole(path, csv_text(rows))
@@ -115,6 +107,16 @@ def main(arguments: argparse.Namespace) -> int:
         if arguments.json:
             print_json({"path": str(sweep.folder), "count": sweep.matrix.count, "done": len(rows), "runs": rows})
         else:
-            show(summary_table(rows), 140)
+            show(summary_table(entries), 140)
             print(f"{len(rows)} of {sweep.matrix.count} runs; every run is a row of {sweep.folder / 'runs.csv'}")
-        return exit_status(rows, sweep.matrix.count)
+        return exit_status([row for _, row in entries], sweep.matrix.count)
+
+
+def _run_missing(arguments: argparse.Namespace, sweep: Sweep, timeout_s: float) -> None:
+    missing = sweep.select_missing(RunTrial(cell=cell, time_limit_s=timeout_s) for cell in sweep.list_cells())
+    say(f"{sweep.folder}: {sweep.matrix.count} runs, {len(missing)} to do")
+    with TrialPool(arguments.store, say, jobs=arguments.jobs, dask=arguments.dask) as pool, until_full(arguments.store):
+        for cell, row, progress in sweep.run(pool, missing, arguments.keep):
+            say(f"{row.verdict:<8} {cell.key}  ({progress})")
+            if row.verdict != "valid":
+                say(f"         {row.sentence}\n         {row.path or ''}")

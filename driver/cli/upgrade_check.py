@@ -48,6 +48,7 @@ def played_programs(system: str, arguments: argparse.Namespace) -> dict[str, Any
         minutes=arguments.programs,
         shrink_minutes=1,
         seed=arguments.seed,
+        dask=arguments.dask,
         store=arguments.store,
         output=arguments.store / "upgrade-check.py",
     )
@@ -73,7 +74,8 @@ _STATUS = {UpgradeVerdict.SAFE: EXIT_VALID, UpgradeVerdict.UNSAFE: EXIT_INVALID,
 def parser(options: CommandParser) -> None:
     add_servers(options, "the version to upgrade from", "the version to upgrade to")
     options.add("--programs M", "minutes of API programs (0: none)", duration_in("m"), default=2.0)
-    options.share("json", "options", seed=1, jobs=1)
+    options.add("--resume", "continue the same command after an interruption")
+    options.share("dask", "json", "options", seed=1, jobs=1)
     options.add_store()
 
 
@@ -90,6 +92,8 @@ def main(arguments: argparse.Namespace) -> int:
         adapter_options=adapter_options,
         seed=arguments.seed,
         jobs=arguments.jobs,
+        dask=arguments.dask,
+        resume=arguments.resume,
         options=tuple(arguments.options),
     )
     check = UpgradeCheck(config)
@@ -104,10 +108,13 @@ def main(arguments: argparse.Namespace) -> int:
         titles.append(_PROGRAMS)
     # A stage keeps this result if a full disk ends the block before its run.
     results = dict.fromkeys(titles, StageResult(UpgradeVerdict.OPEN, "the disk was full"))
+
+    def report(title: str, result: StageResult) -> None:
+        results[title] = result
+        say(f"{title}: {result.answer.words}")
+
     with StoreRoom(arguments.store) as room:
-        for title, result in check.run(say, on_failed_run=room.check):
-            results[title] = result
-            say(f"{title}: {result.answer.words}")
+        check.run(say, report, on_failed_run=room.check)
         if search_minutes:
             results[_PROGRAMS] = StageResult(**played_programs(system_name, arguments))
 

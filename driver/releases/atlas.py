@@ -20,11 +20,13 @@ from raftmon.driver.releases.tables import BAD, GOOD, OPEN, AtlasCell, AtlasRow,
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, by_any_name
 from raftmon.driver.scenarios.runner import to_reproduce
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import Results
-from raftmon.driver.trials.campaign import Workers, workers
+from raftmon.driver.storage.results import CheckerRow
+from raftmon.driver.trials.ledger import Entry
 from raftmon.driver.trials.matrix import Matrix, asked_system
-from raftmon.driver.trials.single_run import find_median_outage
+from raftmon.driver.trials.rows import find_median_outage
+from raftmon.driver.trials.run_trial import RunTrial, read_details
 from raftmon.driver.trials.sweep import locate_sweep, open_sweep
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.binaries.releases import ordered
 from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.errors import InputError
@@ -65,30 +67,30 @@ class AtlasConfig:
 
 def measure_atlas(config: AtlasConfig, say: Callable[[str], None]) -> list[AtlasTable]:
     """Do the runs that the store lacks, and return a table of bugs per system and the table of faults."""
-    tables = list(_measure_bugs(config, say))
-    if config.matrix is not None:
-        with workers(config.dask, config.jobs, say) as pool:
-            tables.append(measure_faults(config.matrix, config.store, pool, config.timeout_s, say, config.provenance))
+    with TrialPool(config.store, say, jobs=config.jobs, dask=config.dask) as pool:
+        tables = list(_measure_bugs(config, pool, say))
+        if config.matrix is not None:
+            tables.append(measure_faults(config.matrix, pool, config.timeout_s, say, config.provenance))
     return tables
 
 
-def _measure_bugs(config: AtlasConfig, say: Callable[[str], None]) -> Iterator[AtlasTable]:
+def _measure_bugs(config: AtlasConfig, pool: TrialPool, say: Callable[[str], None]) -> Iterator[AtlasTable]:
     """Yield a table per system, with a row per scenario and a column per release."""
     for system in dict.fromkeys(map(_system_name, config.scenarios)):
         releases = in_order(release for release in config.releases if release.partition("@")[0] == system)
         if not releases:
             continue
         bugs = [loaded for loaded in config.scenarios if _system_name(loaded) == system]
-        rows = tuple(_measure_bug(config, loaded, releases, say) for loaded in bugs)
+        rows = tuple(_measure_bug(config, pool, loaded, releases, say) for loaded in bugs)
         yield AtlasTable(f"Known bugs of {system}, by release", releases, rows, system, (config.provenance,))
 
 
 def _measure_bug(
-    config: AtlasConfig, loaded: LoadedScenario, releases: Sequence[str], say: Callable[[str], None]
+    config: AtlasConfig, pool: TrialPool, loaded: LoadedScenario, releases: Sequence[str], say: Callable[[str], None]
 ) -> AtlasRow:
     """Run a scenario until each release has ``config.runs`` attempts, and return its row."""
     say(f"{loaded.scenario.name}: {loaded.scenario.title}")
-    with contextlib.closing(ScenarioAnswers(loaded, config.store, config.jobs or 1, say)) as answers:
+    with contextlib.closing(ScenarioAnswers(loaded, pool, say)) as answers:
         missing_attempts = []
         for release in releases:
             stored_count = answers[release].of
@@ -127,45 +129,44 @@ def _make_bug_cell(config: AtlasConfig, answers: ScenarioAnswers, release: str) 
 
 
 def measure_faults(
-    matrix: Matrix, store: Path, pool: Workers, timeout_s: float, say: Callable[[str], None], measured: str = ""
+    matrix: Matrix, pool: TrialPool, timeout_s: float, say: Callable[[str], None], measured: str = ""
 ) -> AtlasTable:
     """Run each system under each fault of a matrix with one workload, and return the table of results.
 
     Runs that an earlier call has stored are reused. ``measured`` says when and on which machine.
     """
-    exists = locate_sweep(store, "sweep", matrix).is_dir()
-    with contextlib.closing(open_sweep(store, None, matrix, resume=exists)) as sweep:
-        sweep.run(pool, store, timeout_s, "thin", lambda cell, row, where: say(f"{row.verdict} {cell.key} ({where})"))
-        runs = sweep.rows()
+    exists = locate_sweep(pool.store, "sweep", matrix).is_dir()
+    with open_sweep(pool.store, None, matrix, resume=exists) as sweep:
+        trials = [RunTrial(cell=cell, time_limit_s=timeout_s, measure=describe_run) for cell in sweep.list_cells()]
+        for cell, row, progress in sweep.run(pool, sweep.select_missing(trials), "thin"):
+            say(f"{row.verdict} {cell.key} ({progress})")
+        entries = sweep.read_entries()
 
     (workload,) = matrix.workloads
     rows = []
     for system in matrix.systems:
-        cells = {fault: _make_fault_cell(matrix, system, fault, runs, store) for fault in matrix.faults}
+        cells = {fault: _make_fault_cell(matrix, system, fault, entries, pool.store) for fault in matrix.faults}
         rows.append(_add_promise(AtlasRow(system, "", cells)))
     return AtlasTable(f"Systems under faults, workload {workload}", matrix.faults, tuple(rows), measured=(measured,))
 
 
-def _make_fault_cell(
-    matrix: Matrix, system: str, fault: str, all_runs: Sequence[Mapping[str, Any]], store: Path
-) -> AtlasCell:
+def _make_fault_cell(matrix: Matrix, system: str, fault: str, entries: Sequence[Entry], store: Path) -> AtlasCell:
     """Return a cell with the worst verdict, the details of a run that had it, and the median of the longest outages."""
     cell = next(cell for cell in matrix.cells() if (cell.system, cell.fault) == (system, fault))
     command = format_command("raftmon", "run", *cell.options)
-    runs = [run for run in all_runs if (run["system"], run["fault"]) == (system, fault)]
+    runs = [row for each, row in entries if (each.system, each.fault) == (system, fault)]
     if not runs:
         return AtlasCell("not measured", OPEN, command)
 
-    verdicts = [run["verdict"] for run in runs]
+    verdicts = [run.verdict for run in runs]
     worst = next((verdict for verdict in ("invalid", "unknown", "error") if verdict in verdicts), "valid")
     worst_run = runs[verdicts.index(worst)]
 
-    results = Recording.open(Path(worst_run["path"])).results if worst_run["path"] else Results()
-    availability = results.details("availability")
-    sentences = filter(None, (worst_run["sentence"], availability.get("sentence")))
+    description = read_details(worst_run, RunDescription, describe_run) or RunDescription()
+    sentences = filter(None, (worst_run.sentence, description.availability))
     why = " ".join(sentence.removesuffix(".") + "." for sentence in sentences)
 
-    facts = list(_summarize_run(results.checkers, availability))
+    facts = list(description.facts)
     outage_ms, at_least = find_median_outage(runs)
     if outage_ms:
         facts.append("silent " + qualify(f"{outage_ms / 1000:.1f} s", at_least=at_least))
@@ -175,14 +176,29 @@ def _make_fault_cell(
         means={"valid": GOOD, "invalid": BAD}.get(worst, OPEN),
         command=command,
         why=_strip_local_paths(why, store),
-        run=_relative_run_path(worst_run["path"], store),
+        run=_relative_run_path(worst_run.path, store),
         runs=len(runs),
-        seconds=sum(run["seconds"] or 0.0 for run in runs),
+        seconds=sum(run.seconds or 0.0 for run in runs),
         facts=tuple(facts),
     )
 
 
-def _summarize_run(checkers: Mapping[str, Any], availability: Mapping[str, Any]) -> Iterator[str]:
+@dataclass(frozen=True, slots=True)
+class RunDescription:
+    """What a cell says about a run: the sentence on its availability, and its results in a few words each."""
+
+    availability: str = ""
+    facts: tuple[str, ...] = ()
+
+
+def describe_run(recording: Recording) -> RunDescription:
+    """Return what the ledger keeps of a run for the atlas."""
+    availability = recording.results.details("availability")
+    facts = _summarize_run(recording.results.checkers, availability)
+    return RunDescription(availability.get("sentence") or "", tuple(facts))
+
+
+def _summarize_run(checkers: Mapping[str, CheckerRow], availability: Mapping[str, Any]) -> Iterator[str]:
     """Yield the results of a run in a few words each: its CAP label, anomalies by kind, unanswered requests."""
     fault_windows = availability.get("windows") or ()
     if fault_windows and availability["label"] in _CAP_TEXTS:
@@ -192,7 +208,7 @@ def _summarize_run(checkers: Mapping[str, Any], availability: Mapping[str, Any])
             yield _CAP_TEXTS[availability["label"]]
 
     for result in checkers.values():
-        anomalies = (result.get("details") or {}).get("anomalies") if result["valid"] == Valid.NO else None
+        anomalies = result.details.get("anomalies") if result.valid is Valid.NO else None
         if isinstance(anomalies, dict):
             yield ", ".join(f"{count:,} {kind}" for kind, count in anomalies.items())
 

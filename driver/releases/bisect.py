@@ -9,7 +9,6 @@ from __future__ import annotations
 import functools
 import hashlib
 import re
-import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -17,17 +16,20 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 from raftmon.adapters.registry import with_server
 from raftmon.driver.releases.bayesian_search import Rates, RowStep, RowVerdict, next_step, rarest_of, rarest_seen
 from raftmon.driver.releases.tables import since
-from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome, LoadedScenario
-from raftmon.driver.scenarios.records import AttemptResult
-from raftmon.driver.scenarios.runner import Attempt, VersionResult, not_set_up, play_all, play_once
+from raftmon.driver.scenarios.attempt import plan_attempt, read_attempt
+from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario
+from raftmon.driver.scenarios.runner import VersionResult
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.trials.ledger import Ledger, identify_server
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.repeats import Repeats
-from raftmon.driver.trials.single_run import RunRow
-from raftmon.driver.trials.sweep import Ledger
+from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.errors import EXIT_USAGE, InputError, RaftmonError
 from raftmon.setup.plugins.registry import is_file
 
@@ -77,54 +79,37 @@ class ScenarioAnswers:
     """The attempts of one scenario on all versions. ``say`` gets a message for each.
 
     ``server`` returns for a version what ``--server`` takes. It may have to build the server, and raises RaftmonError
-    if that fails. ``made_by`` distinguishes versions of one name that are built in different ways. ``play`` is
-    ``play_once``.
+    if that fails. ``made_by`` distinguishes versions of one name that are built in different ways.
     """
 
     def __init__(
         self,
         loaded: LoadedScenario,
-        store: Path,
-        jobs: int,
+        pool: TrialPool,
         say: Callable[[str], None],
         *,
         server: Callable[[str], str] = str,
         made_by: str = "",
-        play: Callable[[Attempt, Path, str], AttemptResult] = play_once,
     ) -> None:
         self.loaded = loaded
-        self.jobs = 1 if loaded.scenario.alone else jobs
-        self._store = store
+        self.jobs = 1 if loaded.scenario.alone else pool.jobs
+        self._pool = pool
         self._say = say
         self._server = server
-        self._play = play
         self._code_digest = state_of(loaded, made_by)
         self._by_version: dict[str, VersionResult] = {}
         self._build_errors: dict[str, str] = {}
 
-        try:
-            (store / FOLDER).mkdir(parents=True, exist_ok=True)
-        except OSError as error:
-            raise InputError(f"the store {store} cannot be written ({error.strerror}): give --store another") from error
-        self._ledger = Ledger(store / FOLDER / "answers.sqlite")
+        self._ledger = Ledger(pool.store / FOLDER / "answers.sqlite")
         self._last_seeds: Counter[str] = Counter()
         self._ledger_names: dict[str, str] = {}
         self._load_attempts()
 
     def _load_attempts(self) -> None:
         """Count the stored attempts that were made with this scenario and the same code."""
-        for row in self._ledger.rows():
-            # The ledger is that of sweeps: "workload" holds the scenario, "fault" the digest, "system" the version.
-            if row["workload"] == self.loaded.scenario.name and row["fault"] == self._code_digest:
-                outcome = AttemptResult(
-                    outcome=row["verdict"],
-                    sentence=row["sentence"],
-                    run=row["path"],
-                    seconds=row["seconds"] or 0.0,
-                    began_s=0.0,  # not stored
-                    ended_s=0.0,
-                )
-                self._count(row["system"], int(row["seed"]), outcome)
+        for cell, row in self._ledger.read_entries():
+            if (cell.workload, cell.fault) == (self.loaded.scenario.name, self._code_digest):
+                self._count(cell.system, int(cell.seed), row)
 
     def close(self) -> None:
         """Close the ledger."""
@@ -140,17 +125,13 @@ class ScenarioAnswers:
         return _tally(self[version])
 
     def _ledger_name(self, version: str) -> str:
-        """Return a version's name in the ledger. That of a binary has a digest, because its contents may change."""
         if version not in self._ledger_names:
-            name = version
-            if "/" in version and Path(version).is_file():
-                name += " " + hashlib.sha256(Path(version).read_bytes()).hexdigest()[:16]
-            self._ledger_names[version] = name
+            self._ledger_names[version] = identify_server(version)
         return self._ledger_names[version]
 
-    def _count(self, name: str, seed: int, outcome: AttemptResult) -> None:
+    def _count(self, name: str, seed: int, row: RunRow) -> None:
         self._last_seeds[name] = max(self._last_seeds[name], seed)
-        self._by_version.setdefault(name, VersionResult(name)).add(outcome)
+        self._by_version.setdefault(name, VersionResult(name)).add(row)
 
     def seen(self, but: Sequence[str]) -> Repeats:
         """Return the sum of the attempts on other versions that showed the bug and were tried several times."""
@@ -173,7 +154,7 @@ class ScenarioAnswers:
     def ask(self, versions: Sequence[str]) -> None:
         """Make one attempt for each element of ``versions``, in parallel. A version may be there several times.
 
-        Raises InputError if the scenario's own file has a mistake, and RaftmonError if raftmon itself fails.
+        Raises InputError if the scenario's own file has a mistake.
         """
         attempts = []
         version_by_server = {}
@@ -186,12 +167,14 @@ class ScenarioAnswers:
             name = self._ledger_name(version)
             self._last_seeds[name] += 1
             version_by_server[server] = version
-            attempts.append(Attempt(self.loaded, AFFECTED, server, self._last_seeds[name]))
+            attempts.append(plan_attempt(self.loaded, server, self._last_seeds[name], call="bisect"))
 
-        for attempt, outcome in play_all(attempts, self.jobs, self._run_attempt, self._say):
-            if outcome.get("mistake"):
-                raise InputError(f"the scenario {self.loaded.where} has a mistake: {outcome['sentence']}")
-            self._keep(version_by_server[attempt.version], attempt.seed, outcome)
+        for attempt, row in self._pool.map(attempts):
+            if row.exit_status == EXIT_USAGE:  # a failure of raftmon itself costs only this attempt
+                raise row.to_error()
+            if read_attempt(row).mistake:
+                raise InputError(f"the scenario {self.loaded.where} has a mistake: {row.sentence}")
+            self._keep(version_by_server[attempt.request.version], int(attempt.request.seed), row)
 
     def _provide_server(self, version: str) -> str | None:
         """Return the server of a version, built or installed if necessary. None if that is impossible."""
@@ -208,49 +191,26 @@ class ScenarioAnswers:
             return None
         return server
 
-    def _run_attempt(self, attempt: Attempt) -> AttemptResult:
-        """Return the result of an attempt. A failure of raftmon itself costs this attempt alone."""
-        began_s = time.time()
-        try:
-            return self._play(attempt, self._store, "bisect")
-        except RaftmonError as error:
-            if error.exit_status == EXIT_USAGE:
-                raise
-            return not_set_up(str(error), began_s)
-
-    def _keep(self, version: str, seed: int, outcome: AttemptResult) -> None:
+    def _keep(self, version: str, seed: int, row: RunRow) -> None:
         """Record an attempt. Of those with the same outcome on one version, one run is kept."""
         attempts = self[version]
         name = self._ledger_name(version)
-        result = str(outcome["outcome"])
+        result = row.verdict
         has_example_run = result in attempts.folders and Path(attempts.folders[result]).is_dir()
-        if outcome["run"] and has_example_run:
-            RunFolder(Path(outcome["run"])).remove()
-            outcome = {**outcome, "run": ""}
+        if row.path and has_example_run:
+            RunFolder(Path(row.path)).remove()
+            row = replace(row, path=None)
 
-        row = RunRow(
-            verdict=result, sentence=outcome["sentence"], seconds=outcome["seconds"], path=outcome["run"] or None
-        )
         scenario = self.loaded.scenario
-        # The ledger is that of sweeps, so its columns are reused for the version, the scenario and the digest.
-        cell = Cell(
-            seed,
-            system=name,
-            workload=scenario.name,
-            fault=self._code_digest,
-            topology="",
-            nodes=scenario.nodes,
-            seed=f"{seed}",
-            options=(),
-        )
+        cell = Cell(seed, name, scenario.name, fault=self._code_digest, nodes=scenario.nodes, seed=str(seed))
         self._ledger.add(cell, row)
-        self._count(name, seed, outcome)
+        self._count(name, seed, row)
 
         tally = _tally(attempts)
-        self._say(f"{_abbreviate(version)}: {result} ({outcome['seconds']:.0f} s); {tally.shown} of {tally.of} so far")
+        self._say(f"{_abbreviate(version)}: {result} ({row.seconds:.0f} s); {tally.shown} of {tally.of} so far")
         is_first_sighting = result == AttemptOutcome.SHOWN and attempts.shown == 1
         if result == AttemptOutcome.NOT_SET_UP or is_first_sighting:
-            self._say(f"    {outcome['sentence']}")
+            self._say(f"    {row.sentence}")
 
 
 @dataclass(frozen=True, slots=True)

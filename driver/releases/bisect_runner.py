@@ -22,6 +22,7 @@ from raftmon.driver.releases.builds import (
 from raftmon.driver.releases.git import Repository
 from raftmon.driver.releases.tables import between, known_releases, named_by, rows
 from raftmon.driver.scenarios.loader import LoadedScenario
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.binaries.release_numbers import line_of
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.registry import is_file
@@ -29,11 +30,10 @@ from raftmon.setup.plugins.registry import is_file
 
 @dataclass(frozen=True, slots=True)
 class BisectConfig:
-    """The scenario of a bisection. ``jobs`` attempts run at a time, and one answer may take ``max_attempts``."""
+    """The scenario of a bisection. Its attempts run on ``pool``, and one answer may take ``max_attempts``."""
 
     loaded: LoadedScenario
-    store: Path
-    jobs: int = 2
+    pool: TrialPool
     max_attempts: int | None = None
 
 
@@ -75,7 +75,7 @@ def bisect_releases(
         say(f"{row[0]} to {row[-1]}, {len(row)} releases" if len(row) > 1 else row[0])
 
     results = []
-    with contextlib.closing(ScenarioAnswers(config.loaded, config.store, config.jobs, say)) as answers:
+    with contextlib.closing(ScenarioAnswers(config.loaded, config.pool, say)) as answers:
         for result in bisect_rows(releases, answers, config.max_attempts, announce):
             results.append(result)
             report("\n".join(describe_result(result, answers)))
@@ -93,7 +93,7 @@ def bisect_commits(
     """Bisect ``commits``, oldest first. ``report`` gets the text of each result as soon as it is known."""
     results = []
     with open_builder(repository, build, say) as server:
-        answers = ScenarioAnswers(config.loaded, config.store, config.jobs, say, server=server, made_by=build.key)
+        answers = ScenarioAnswers(config.loaded, config.pool, say, server=server, made_by=build.key)
         with contextlib.closing(answers):
             while commits:
                 say(repository.describe_range(commits))
@@ -117,7 +117,7 @@ def checkout_has_bug(
         say(f"{error}: this commit is skipped")
         return None
 
-    with contextlib.closing(ScenarioAnswers(config.loaded, config.store, config.jobs, say)) as answers:
+    with contextlib.closing(ScenarioAnswers(config.loaded, config.pool, say)) as answers:
         result = bisect_row([server], answers, most=config.max_attempts)
         report("\n".join(describe_result(result, answers, lambda _: "this checkout")))
     return result.step.has_after

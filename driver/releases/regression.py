@@ -7,14 +7,16 @@ import functools
 import itertools
 import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
-from raftmon.driver.trials.campaign import LocalWorkers
+from raftmon.driver.trials.ledger import digest_trials, open_ledger
 from raftmon.driver.trials.matrix import Cell
-from raftmon.driver.trials.single_run import RunRow, find_median_outage
+from raftmon.driver.trials.rows import RunRow, find_median_outage
+from raftmon.driver.trials.run_trial import RunTrial
+from raftmon.driver.trials.trial_pool import TrialPool
 
 FEWEST_RUNS = 5
 """With fewer runs of each server, no difference of their outages is significant."""
@@ -67,11 +69,15 @@ class ChangeConfig:
     seed: int = 1
     timeout_s: float = 600.0
     options: Sequence[str] = ()
+    dask: str | None = None
+    resume: bool = False
 
-    def plan_runs(self, faults: Sequence[str], count: int, done: int = 0) -> list[Cell]:
+    def plan_runs(self, faults: Sequence[str], count: int, done: int = 0) -> list[RunTrial]:
         """Return the next ``count`` runs of each server under each fault, after ``done`` runs of each."""
         servers = (self.base, self.change)
-        return list(make_cells(self.system, servers, self.workload, faults, count, self.seed + done, self.options))
+        cells = make_cells(self.system, servers, self.workload, faults, count, self.seed + done, self.options)
+        # Parallel runs would disturb the outages that are compared.
+        return [RunTrial(cell=cell, time_limit_s=self.timeout_s, alone=True) for cell in cells]
 
 
 class ChangeCheck:
@@ -85,24 +91,31 @@ class ChangeCheck:
     def run(self, say: Callable[[str], None], on_failed_run: Callable[[], None]) -> None:
         """Do the runs in rounds. A fault under which the servers differ, but not significantly, gets another round."""
         config = self.config
-        pool = LocalWorkers(1, say)  # parallel runs would disturb the outages that are compared
         batch = config.plan_runs(config.faults, config.runs)
-        while batch:
-            for number, (cell, row) in enumerate(pool.run(batch, config.store, config.timeout_s), 1):
-                if row.verdict == "error":
-                    on_failed_run()
-                self._rows[cell.fault, cell.system].append(row)
-                say(f"{row.verdict:<8} {cell.fault} with {cell.system}  ({number} of {len(batch)})")
+        name = f"change-check-{digest_trials(batch, (config.base, config.change))}"
+        with (
+            TrialPool(config.store, say, dask=config.dask) as pool,
+            open_ledger(config.store, name, resume=config.resume) as ledger,
+        ):
+            while batch:
+                for number, (cell, row) in enumerate(ledger.complete(batch, pool), 1):
+                    if row.verdict == "error":
+                        on_failed_run()
+                    self._rows[cell.fault, cell.system].append(row)
+                    say(f"{row.verdict:<8} {cell.fault} with {cell.system}  ({number} of {len(batch)})")
+                batch = self._plan_next_round(dict.fromkeys(trial.cell.fault for trial in batch), say)
 
-            next_batch = []
-            for fault in dict.fromkeys(cell.fault for cell in batch):
-                comparison = self._compare(fault)
-                if comparison.more:
-                    say(f"{fault}: {comparison.why}; {comparison.more} more runs of each")
-                    next_batch += config.plan_runs([fault], comparison.more, done=comparison.runs)
-                else:
-                    self._final[fault] = comparison
-            batch = next_batch
+    def _plan_next_round(self, faults: Iterable[str], say: Callable[[str], None]) -> list[RunTrial]:
+        """Decide the faults that can be decided, and return further runs for the others."""
+        batch = []
+        for fault in faults:
+            comparison = self._compare(fault)
+            if comparison.more:
+                say(f"{fault}: {comparison.why}; {comparison.more} more runs of each")
+                batch += self.config.plan_runs([fault], comparison.more, done=comparison.runs)
+            else:
+                self._final[fault] = comparison
+        return batch
 
     def comparisons(self) -> list[FaultComparison]:
         """Return the result for each fault."""
@@ -178,8 +191,8 @@ def compare_runs(
     significance = _SIGNIFICANCE / faults
     if not is_last:
         significance *= _INTERIM_SHARE
-    base_ms, is_base_cut_off = find_median_outage(row.columns() for row in base)
-    change_ms, is_change_cut_off = find_median_outage(row.columns() for row in change)
+    base_ms, is_base_cut_off = find_median_outage(base)
+    change_ms, is_change_cut_off = find_median_outage(change)
     conclude = functools.partial(
         FaultComparison,
         fault,
@@ -238,12 +251,12 @@ def _find_differences(base: Sequence[RunRow], change: Sequence[RunRow], *, is_la
         if is_last and base_count and p_value > _MENTION_P_VALUE:
             continue  # both servers break this rule about equally often
 
-        example = next(row for row in change if checker in _violations(row))
+        example = next(row for row in change if checker in row.violations)
         yield _Difference(
             p_value=p_value * len(change_counts),  # Bonferroni's correction for several checkers
             summary=f"{checker}, in {count} of {len(change)} runs and in {base_count} of {len(base)} with the base",
             run=example.path,
-            evidence=f": {_violations(example)[checker]}",
+            evidence=f": {example.violations[checker]}",
         )
 
     p_value = _p_value_of_outages(_outages_ms(base, longest=True), _outages_ms(change))
@@ -257,15 +270,9 @@ def _outages_ms(rows: Sequence[RunRow], *, longest: bool = False) -> list[float]
     return [math.inf if longest and row.outage_at_least else row.outage_ms for row in rows if row.outage_ms is not None]
 
 
-def _violations(row: RunRow) -> dict[str, str]:
-    """Return the sentence of each checker that found a run invalid, by the checker's name."""
-    checkers = row.results.checkers
-    return {name: result.sentence for name, result in checkers.items() if result.valid == "invalid"}
-
-
 def _count_violations(rows: Sequence[RunRow]) -> Counter[str]:
     """Return for each checker the number of runs that it found invalid."""
-    return Counter(checker for row in rows for checker in _violations(row))
+    return Counter(checker for row in rows for checker in row.violations)
 
 
 @functools.cache

@@ -12,9 +12,12 @@ from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Authentication, Compact, Defragment, Downgrade, Learners, Lease
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
-from raftmon.driver.trials.campaign import LocalWorkers
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.trials.ledger import digest_trials, open_ledger
 from raftmon.driver.trials.matrix import Cell
-from raftmon.driver.trials.single_run import RunRow
+from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.run_trial import RunTrial, read_details
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.driver.workloads.registry import members_of
 from raftmon.setup.binaries.release_numbers import line_of
 from raftmon.setup.binaries.servers import resolve
@@ -76,6 +79,8 @@ class UpgradeConfig:
     adapter_options: dict[str, str] = field(default_factory=dict)
     seed: int = 1
     jobs: int = 1
+    dask: str | None = None
+    resume: bool = False
     options: tuple[str, ...] = ()
 
 
@@ -100,15 +105,23 @@ class UpgradeCheck:
         )
         self.cells = list(make_cells(config.system, config.old, self.stages, config.seed, config.options))
 
-    def run(self, say: Callable[[str], None], on_failed_run: Callable[[], None]) -> Iterator[tuple[str, StageResult]]:
-        """Run the stages, and yield the title and the result of each when it ends."""
-        timeout_s = max(stage.duration_s for stage in self.stages) + _SPARE_S
-        for cell, row in LocalWorkers(self.config.jobs, say).run(self.cells, self.config.store, timeout_s):
-            verdict, why = judge_stage(row)
-            if verdict is not UpgradeVerdict.SAFE:
-                on_failed_run()
-            title = cell.workload
-            yield title, StageResult(verdict, why, row.path)
+    def run(
+        self, say: Callable[[str], None], report: Callable[[str, StageResult], None], on_failed_run: Callable[[], None]
+    ) -> None:
+        """Run the stages, and ``report`` the title and the result of each when it ends."""
+        config = self.config
+        time_limit_s = max(stage.duration_s for stage in self.stages) + _SPARE_S
+        trials = [RunTrial(cell=cell, time_limit_s=time_limit_s, measure=judge_steps) for cell in self.cells]
+        name = f"upgrade-check-{digest_trials(trials, (config.old, config.new))}"
+        with (
+            TrialPool(config.store, say, jobs=config.jobs, dask=config.dask) as pool,
+            open_ledger(config.store, name, resume=config.resume) as ledger,
+        ):
+            for cell, row in ledger.complete(trials, pool):
+                verdict, why = judge_stage(row)
+                if verdict is not UpgradeVerdict.SAFE:
+                    on_failed_run()
+                report(cell.workload, StageResult(verdict, why, row.path))
 
 
 def stages(old: str, new: str, *, asks_first: bool) -> tuple[UpgradeStage, ...]:
@@ -186,9 +199,15 @@ def judge_stage(row: RunRow) -> tuple[UpgradeVerdict, str]:
     """
     if row.verdict == "invalid":
         return UpgradeVerdict.UNSAFE, row.sentence or ""
+    steps = read_details(row, StageResult, judge_steps)
+    if steps is not None and steps.answer is not UpgradeVerdict.SAFE:
+        return steps.answer, steps.why
+    return (UpgradeVerdict.SAFE if row.verdict == "valid" else UpgradeVerdict.OPEN), row.sentence or ""
 
-    faults = row.results.faults
-    for fault in faults:
+
+def judge_steps(recording: Recording) -> StageResult:
+    """Return whether each upgrade and each maintenance of a run was done, and had its effect on the servers."""
+    for fault in recording.results.faults:
         is_maintenance = fault["name"].startswith(_MAINTENANCE_FAULTS)
         if not is_maintenance and not fault["name"].startswith(("upgrade", "rolling-")):
             continue
@@ -196,10 +215,8 @@ def judge_stage(row: RunRow) -> tuple[UpgradeVerdict, str]:
         # A receipt says whether the fault's effect was seen on the servers.
         receipt = fault.get("receipt") or {}
         if receipt.get("verdict") == "mismatch" and not is_maintenance:
-            deaths = row.results.deaths
-            return UpgradeVerdict.UNSAFE, "; ".join(
-                [f"{fault['name']}: {receipt['sentence']}", *(death[:_MAX_DEATH_CHARACTERS] for death in deaths)]
-            )
+            deaths = [death[:_MAX_DEATH_CHARACTERS] for death in recording.results.deaths]
+            return StageResult(UpgradeVerdict.UNSAFE, "; ".join([f"{fault['name']}: {receipt['sentence']}", *deaths]))
 
         why = ""
         if not fault.get("did"):
@@ -207,9 +224,8 @@ def judge_stage(row: RunRow) -> tuple[UpgradeVerdict, str]:
         elif receipt.get("verdict") != "confirmed":
             why = receipt.get("sentence") or "nothing shows that it was done"
         if why:
-            return UpgradeVerdict.OPEN, f"{fault['name']}: {why}"
-
-    return (UpgradeVerdict.SAFE if row.verdict == "valid" else UpgradeVerdict.OPEN), row.sentence or ""
+            return StageResult(UpgradeVerdict.OPEN, f"{fault['name']}: {why}")
+    return StageResult(UpgradeVerdict.SAFE, "")
 
 
 def combine_verdicts(answers: Sequence[UpgradeVerdict]) -> UpgradeVerdict:

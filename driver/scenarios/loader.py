@@ -17,7 +17,7 @@ from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.anomalies.known_bugs import known_bugs_of
 from raftmon.driver.scenarios.scenario import Scenario, as_name
 from raftmon.driver.scenarios.stage import Stage
-from raftmon.driver.storage.older_runs.config import find_scenario_peers
+from raftmon.driver.trials.older_ledgers import find_scenario_peers
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.loader import load_module
 from raftmon.setup.plugins.names import by_name

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, NotRequired, Self, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 
@@ -35,14 +34,6 @@ class AttemptRequest:
     experiment: ExperimentSettings | None = None
     peers: Peers = DEFAULT_PEERS
 
-    @classmethod
-    def from_json(cls, message: Mapping[str, Any]) -> Self:
-        """Return the request that was sent as this JSON object."""
-        values = dict(message)
-        if values["experiment"] is not None:
-            values["experiment"] = ExperimentSettings(**values["experiment"])
-        return cls(**values)
-
 
 class PlayResult(TypedDict):
     """How a scenario's ``play`` ended."""
@@ -56,7 +47,7 @@ class PlayResult(TypedDict):
 class ExperimentFindings(TypedDict):
     """The measurements of an experiment, and the verdict on its history."""
 
-    measured: dict[str, float]  # the fields of Measurements
+    measured: dict[str, Any]  # the fields of Measurements
     verdict: str
     broken: str | None  # the first sentence of an invalid result
     busy_percent: float | None

@@ -2,31 +2,28 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable
+import statistics
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from raftmon.driver.quantities import counted
+from raftmon.driver.scenarios.attempt import Attempt, read_attempt
 from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome, LoadedScenario
-from raftmon.driver.scenarios.records import AttemptResult
 from raftmon.driver.scenarios.runner import (
-    Attempt,
     ScenarioResult,
     VersionResult,
-    attempts,
-    call_to_resume,
-    left_s,
-    new_call,
-    not_set_up,
-    play_all,
-    play_once,
-    read_call_peers,
-    read_call_results,
+    name_call,
+    plan_attempts,
+    read_recorded_attempts,
     to_reproduce,
 )
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.setup.errors import RaftmonError
+from raftmon.driver.trials.ledger import Entry, Ledger, open_ledger
+from raftmon.driver.trials.matrix import Cell
+from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.trial_pool import TrialPool
+from raftmon.setup.util.grouping import group_pairs
 
 _SHORTEST_ESTIMATE_S = 45  # a shorter remaining time is not reported
 
@@ -43,6 +40,7 @@ class ReproductionConfig:
     repeat: int = 1
     seed: int = 1
     jobs: int = 1
+    dask: str | None = None
     resume: bool = False
 
 
@@ -51,44 +49,70 @@ def reproduce_scenarios(
 ) -> list[tuple[LoadedScenario, ScenarioResult]]:
     """Run the missing attempts, and return each scenario with its result. ``say`` gets the progress."""
     results = [(loaded, to_reproduce(loaded, config.affected, config.control)) for loaded in config.scenarios]
-    wanted = attempts(results, config.repeat, config.seed, config.only)
-    progress = _Progress(results, len(wanted), config.jobs, say)
+    call = name_call(results)
+    with (
+        TrialPool(config.store, say, jobs=config.jobs, dask=config.dask) as pool,
+        open_ledger(config.store, f"reproduce-{call}", resume=config.resume) as ledger,
+    ):
+        if config.resume and not ledger.read_entries():
+            import_older_call(ledger, call, config.store)
+        earlier = ledger.read_entries()
+        wanted = _keep_kills(plan_attempts(results, config.repeat, config.seed, config.only), earlier)
+        missing = ledger.select_missing(wanted, retry=AttemptOutcome.NOT_SET_UP)
 
-    # Each attempt is stored with an ID of the command's call, by which --resume finds the finished ones.
-    interrupted_call = call_to_resume(config.store, results) if config.resume else None
-    call = interrupted_call or new_call(results)
-    finished = read_call_results(call, config.store) if config.resume else {}
-    earlier_peers = read_call_peers(call, config.store) if config.resume else {}
-    missing = []
-    for attempt in wanted:
-        earlier_outcome = finished.get((*attempt.scenario_and_side, attempt.seed))
-        if earlier_outcome is None:
-            loaded = attempt.loaded
-            scenario = replace(loaded.scenario, peers=earlier_peers.get(loaded.scenario.name, loaded.peers))
-            missing.append(replace(attempt, loaded=replace(loaded, scenario=scenario)))
-        else:
-            progress.count(attempt, earlier_outcome)
-    progress.begin(missing)
+        progress = _Progress(results, len(wanted), pool.jobs, say)
+        finished = {attempt.cell.key for attempt in wanted} - {attempt.cell.key for attempt in missing}
+        for cell, row in earlier:
+            if cell.key in finished:
+                progress.count(cell, row)
+        progress.begin(missing)
 
-    def play(attempt: Attempt) -> AttemptResult:
-        """Make one attempt. If there are several scenarios, an error fails only this attempt."""
-        began_s = time.time()
-        try:
-            return play_once(attempt, config.store, call)
-        except RaftmonError as error:
-            if len(config.scenarios) == 1:
-                raise
-            return not_set_up(f"{type(error).__name__}: {error}", began_s)  # the others are played all the same
-
-    try:
-        for attempt, outcome in play_all(missing, config.jobs, play, say):
-            progress.ended(attempt, outcome)
-    except KeyboardInterrupt:
-        raise KeyboardInterrupt("the same command with --resume continues it") from None
+        for attempt, row in pool.map(missing):
+            if row.exit_status and len(results) == 1:  # other scenarios would be played all the same
+                raise row.to_error()
+            ledger.add(attempt.cell, row)
+            progress.ended(attempt, row)
 
     for _, result in results:
         _make_reproduction_latest(result)
     return results
+
+
+def import_older_call(ledger: Ledger, call: str, store: Path) -> None:
+    """Add the attempts of the newest call by a release up to 1.4. It had no ledger, and was named TIME-CALL."""
+    entries_by_call = group_pairs(read_recorded_attempts(store))
+    newest = max((name for name in entries_by_call if name.endswith(f"-{call}")), default=None)
+    if newest is not None:
+        for cell, row in entries_by_call[newest]:
+            ledger.add(cell, row)
+
+
+def _keep_kills(attempts: Sequence[Attempt], earlier: Sequence[Entry]) -> list[Attempt]:
+    """Return the attempts with the kind of kill that the earlier ones of their scenario had."""
+    peers_by_scenario = {cell.workload: read_attempt(row).peers for cell, row in earlier if row.path}
+    kept = []
+    for attempt in attempts:
+        peers = peers_by_scenario.get(attempt.cell.workload, attempt.request.peers)
+        kept.append(replace(attempt, request=replace(attempt.request, peers=peers)))
+    return kept
+
+
+def estimate_left_s(
+    left: Iterable[Attempt], spent_s: Mapping[tuple[str, ...], Sequence[float]], jobs: int
+) -> float | None:
+    """Estimate the seconds that the attempts in ``left`` will take, ``jobs`` at a time. None before any has ended.
+
+    ``spent_s`` has the durations of finished attempts by their cell's combination. Others take the average time.
+    """
+    mean_s = {combination: statistics.fmean(durations) for combination, durations in spent_s.items()}
+    if not mean_s:
+        return None
+
+    default_s = statistics.fmean(mean_s.values())
+    left_s = 0.0
+    for attempt in left:
+        left_s += mean_s.get(attempt.cell.combination, default_s) / (1 if attempt.alone else jobs)
+    return left_s
 
 
 def _make_reproduction_latest(result: ScenarioResult) -> None:
@@ -113,7 +137,7 @@ class _Progress:
         self._jobs = jobs
         self._done_count = 0
         self._pending: list[Attempt] = []
-        self._spent_s: dict[tuple[str, str], list[float]] = {}  # the attempts' durations, by scenario and side
+        self._spent_s: dict[tuple[str, ...], list[float]] = {}
 
     def begin(self, missing: list[Attempt]) -> None:
         """Announce the scenarios and the number of attempts."""
@@ -129,37 +153,38 @@ class _Progress:
         parallel_count = min(self._jobs, max(len(missing), 1))
         self._say(f"{counted(self._total, 'attempt')}{resumed}, {parallel_count} at a time")
 
-    def count(self, attempt: Attempt, outcome: AttemptResult) -> VersionResult:
+    def count(self, cell: Cell, row: RunRow) -> VersionResult:
         """Add an attempt to the affected version or the control, and return that side."""
-        _, result = self._results[attempt.loaded.scenario.name]
-        side = result.affected if attempt.side == AFFECTED else result.control
+        _, result = self._results[cell.workload]
+        side = result.affected if cell.fault == AFFECTED else result.control
         assert side is not None, "an attempt on the control has one"
 
-        side.add(outcome)
+        side.add(row)
         self._done_count += 1
-        self._spent_s.setdefault(attempt.scenario_and_side, []).append(outcome["ended_s"] - outcome["began_s"])
+        self._spent_s.setdefault(cell.combination, []).append(read_attempt(row).spent_s)
         return side
 
-    def ended(self, attempt: Attempt, outcome: AttemptResult) -> None:
+    def ended(self, attempt: Attempt, row: RunRow) -> None:
         """Count and report an attempt. The details of a bug are reported only when it first shows."""
-        scenario = attempt.loaded.scenario
-        side = self.count(attempt, outcome)
+        scenario, _ = self._results[attempt.cell.workload]
+        side = self.count(attempt.cell, row)
         self._pending.remove(attempt)
 
-        remaining_s = left_s(self._pending, self._spent_s, self._jobs) if self._pending else None
+        remaining_s = estimate_left_s(self._pending, self._spent_s, self._jobs) if self._pending else None
         estimate = ""
         if remaining_s is not None and remaining_s > _SHORTEST_ESTIMATE_S:
             estimate = f"; about {max(1, round(remaining_s / 60))} min left"
         title = f"{self._done_count} of {self._total}: {scenario.name} on {side.label}"
-        self._say(f"{title}: {outcome['outcome']} ({outcome['seconds']:.1f} s){estimate}")
+        self._say(f"{title}: {row.verdict} ({row.seconds:.1f} s){estimate}")
 
-        shown = outcome["outcome"] == AttemptOutcome.SHOWN
+        shown = row.verdict == AttemptOutcome.SHOWN
         was_reported_before = shown and side.shown != 1
-        if outcome["sentence"] and not was_reported_before:
-            lines = [outcome["sentence"], *(f"forged: {message}" for message in outcome.get("forged", []))]
+        if row.sentence and not was_reported_before:
+            details = read_attempt(row)
+            lines = [row.sentence, *(f"forged: {message}" for message in details.forged)]
             if shown and scenario.promise:
                 lines.append(f"promised: {scenario.promise} {scenario.promise_source}".strip())
-            lines += [f"root cause: {blame}" for blame in dict.fromkeys(outcome.get("blame", []))]
-            if outcome["run"]:
-                lines.append(f"run: {outcome['run']}")
+            lines += [f"root cause: {blame}" for blame in dict.fromkeys(details.blame)]
+            if row.path:
+                lines.append(f"run: {row.path}")
             self._say("\n".join(f"    {line}" for line in lines))

@@ -6,16 +6,16 @@ sweep.
 
 from __future__ import annotations
 
-import dataclasses
 import hashlib
 import itertools
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import orjson
+import msgspec
+from msgspec.structs import force_setattr
 
 from raftmon.adapters.registry import hide_in_command, hide_option
 from raftmon.driver.quantities import check_count, parts_of, toml_table
@@ -70,27 +70,36 @@ def _hide_settings(text: str) -> str:
     return text
 
 
-@dataclass(frozen=True, slots=True)
-class Cell:
-    """One run of a sweep: its parameters, and the options of ``raftmon run`` for them. ``number`` counts from 0."""
+class Cell(msgspec.Struct, frozen=True):
+    """The parameters of one trial, and the options of ``raftmon run`` for them. ``number`` orders a ledger's rows.
 
-    number: int
-    system: str
-    workload: str
-    fault: str
-    topology: str
-    nodes: int
-    seed: str
-    options: tuple[str, ...]
+    A trial that is no part of a sweep sets only the parameters that tell it from the other trials of its command.
+    """
+
+    number: int = 0
+    system: str = ""
+    workload: str = ""
+    fault: str = ""
+    topology: str = ""
+    nodes: int = 0
+    seed: str = ""
+    options: tuple[str, ...] = ()
+
+    @property
+    def combination(self) -> tuple[str, ...]:
+        """The parameters except the seed."""
+        return self.system, self.workload, self.fault, self.topology, str(self.nodes)
 
     @property
     def key(self) -> str:
-        """Return the name of the run, which is the same in every sweep of this matrix."""
-        return "/".join((self.system, self.workload, self.fault, self.topology, str(self.nodes), self.seed))
+        """The name of the trial, which is the same whenever its command is given."""
+        return "/".join((*self.combination, self.seed))
 
 
-@dataclass(frozen=True, slots=True)
-class Matrix:
+CELL_COLUMNS = ("number", "system", "workload", "fault", "topology", "nodes", "seed")
+
+
+class Matrix(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The lists whose product is the sweep, and ``options`` of ``raftmon run`` that every cell has.
 
     A system may include its server's version, and settings of its adapter: ``nats@2.9.10``, ``redis(wait=1)``. A fault
@@ -117,10 +126,9 @@ class Matrix:
                     f"the sweep's list of {field} has an entry twice: use --repeat for more runs of a cell"
                 )
 
-        # The class is frozen, so plain assignments would fail.
-        object.__setattr__(self, "systems", tuple(map(_hide_settings, self.systems)))
+        force_setattr(self, "systems", tuple(map(_hide_settings, self.systems)))
         for system in self.systems:
-            object.__setattr__(self, "options", tuple(hide_in_command(self.options, asked_system(system).name)))
+            force_setattr(self, "options", tuple(hide_in_command(self.options, asked_system(system).name)))
 
         check_count("--repeat", self.repeat)
         if self.count > MOST_CELLS:
@@ -157,38 +165,22 @@ class Matrix:
     @property
     def digest(self) -> str:
         """Return eight hexadecimal digits that are the same for equal matrices."""
-        return hashlib.sha256(orjson.dumps(self.to_json(), option=orjson.OPT_SORT_KEYS)).hexdigest()[:8]
+        return hashlib.sha256(msgspec.json.encode(self, order="sorted")).hexdigest()[:8]
 
-    def to_json(self) -> dict[str, Any]:
-        """Return the matrix as JSON. ``from_json`` parses it."""
-        return dataclasses.asdict(self)
-
-    @classmethod
-    def from_json(cls, value: Mapping[str, Any], where: str = "the matrix") -> Matrix:
-        """Parse a matrix. Raises InputError that names the invalid entry. ``where`` is its source, for the message."""
-        defaults = {field.name: field.default for field in dataclasses.fields(cls)}
-        entries: dict[str, Any] = {}
-        for name, entry in value.items():
-            if name not in defaults:
-                raise InputError(f"{where}: there is no entry {name!r} (available: {', '.join(defaults)})")
-
-            if isinstance(defaults[name], int):
-                if type(entry) is not int:  # isinstance would accept a bool
-                    raise InputError(f"{where}: {name} is {entry!r}: give a whole number")
-                entries[name] = entry
-                continue
-
-            item_type = int if name == "nodes" else str
-            if not isinstance(entry, list | tuple) or any(type(item) is not item_type for item in entry):
-                items = "numbers" if item_type is int else "texts"
-                raise InputError(f"{where}: {name} is {entry!r}: give a list of {items}")
-            entries[name] = tuple(entry)
-        return cls(**entries)
+    def change(self, **fields: Any) -> Matrix:
+        """Return the matrix with other values in some fields. Raises InputError if it is invalid."""
+        return Matrix(**{name: getattr(self, name) for name in Matrix.__struct_fields__} | fields)
 
     @classmethod
     def from_toml(cls, path: Path) -> Matrix:
         """Parse a TOML file. Raises InputError if it is invalid."""
-        return cls.from_json(toml_table(path, "--matrix"), f"--matrix {path}")
+        try:
+            return msgspec.convert(toml_table(path, "--matrix"), cls)
+        except msgspec.ValidationError as error:
+            raise InputError(
+                f"--matrix {path}: {error}: give lists for {', '.join(LISTS)} and options, and whole numbers for "
+                "repeat and seed"
+            ) from error
 
 
 def split_list(text: str, option: str) -> tuple[str, ...]:

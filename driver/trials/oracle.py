@@ -8,37 +8,27 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import options_of
-from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.repeats import Policy, Repeats, confirm
-from raftmon.driver.trials.single_run import RunOnce, run_once
+from raftmon.driver.trials.run_trial import RunTrial
+from raftmon.driver.trials.trial_pool import TrialPool
 
-SPARE_S = 120.0
-"""Time limit of a run, in addition to the clients' work."""
 _SEQUENTIAL_BATCH = 2  # runs at a time in a sequential test, for which two equal results are often enough
-
-
-def failing_checkers(results: Results) -> frozenset[str]:
-    """Return the names of the checkers that returned *invalid*."""
-    return frozenset(name for name, row in results.checkers.items() if row.valid is Valid.NO)
 
 
 @dataclass(slots=True)
 class Oracle:
-    """Executes configurations as separate runs, ``at_once`` at a time, and counts those that fail.
+    """Executes configurations as separate runs on ``pool``, and counts those that fail.
 
-    A run fails if one of the ``wanted`` checkers returns *invalid*. ``once`` is ``run_once``, here or on another
-    machine. ``say`` gets each result. ``last_failing`` is the folder of the newest failed run. All others are removed.
+    A run fails if one of the ``wanted`` checkers returns *invalid*. ``say`` gets each result. ``last_failing`` is the
+    folder of the newest failed run. All others are removed.
     """
 
     wanted: frozenset[str]
-    store: Path
+    pool: TrialPool
     say: Callable[[str], None]
-    once: RunOnce = run_once
-    at_once: int = 1
     runs: int = 0
     last_failing: Path | None = None
     _cache: dict[tuple[str, ...], Repeats] = field(default_factory=dict)
@@ -48,7 +38,7 @@ class Oracle:
         """Whether a configuration fails often, by ``Policy.SEQUENTIAL``. ``description`` names it in the message."""
         options = tuple(options_of(config))
         if options not in self._cache:
-            batch_sizes = itertools.repeat(min(self.at_once, _SEQUENTIAL_BATCH))
+            batch_sizes = itertools.repeat(min(self.pool.jobs, _SEQUENTIAL_BATCH))
             self._cache[options] = confirm(lambda size: self.repeats(config, size), batch_sizes, Policy.SEQUENTIAL)
 
         repeats = self._cache[options]
@@ -58,7 +48,7 @@ class Oracle:
 
     def repeats(self, config: RunConfig, times: int) -> Repeats:
         """Execute a configuration ``times`` times, each with another seed, and count the failures."""
-        return confirm(self.fails_once, [config] * times, Policy.MAJORITY, jobs=self.at_once, exhaustive=True)
+        return confirm(self.fails_once, [config] * times, Policy.MAJORITY, jobs=self.pool.jobs, exhaustive=True)
 
     def fails_once(self, config: RunConfig) -> bool:
         """Execute one run with a new seed, and return whether it failed."""
@@ -68,8 +58,8 @@ class Oracle:
             if self.runs > 1:
                 config = replace(config, seed=f"{config.seed}-{self.runs}")
 
-        row = self.once(options_of(config), self.store, timeout_s=config.duration_s + SPARE_S)
-        failed = bool(failing_checkers(row.results) & self.wanted)
+        row = self.pool.execute(RunTrial.from_config(config))
+        failed = not self.wanted.isdisjoint(row.violations)
         if row.path:
             self._keep_newest_failure(Path(row.path), failed=failed)
         return failed

@@ -17,8 +17,6 @@ from typing import Any, Generic, Self
 from raftmon.driver.trials.dask_worker import DaskPlacement
 from raftmon.driver.trials.worker import Request, Response, Say, Worker, WorkerLost, WorkerSite, say_nothing
 
-__all__ = ["Worker", "WorkerLost", "WorkerPool", "WorkerSite"]
-
 
 @dataclass(eq=False)
 class _Slot(Generic[Request, Response]):

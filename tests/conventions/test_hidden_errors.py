@@ -15,7 +15,6 @@ PARSERS = [
     "adapters/etcd/traffic.py",
     "driver/analysis/applications/events.py",
     "driver/search/corpus.py",
-    "driver/trials/worker_process.py",
     "monitor/raft/codecs/net_rpc.py",
     "monitor/recorder/run_notes.py",
 ]

@@ -6,6 +6,7 @@ import shutil
 from dataclasses import replace
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from raftmon.driver.run.config import RunConfig
@@ -14,10 +15,9 @@ from raftmon.driver.run.replay import options_of, replayed
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES
 from raftmon.driver.scenarios.experiments.side_by_side import locate_comparison
 from raftmon.driver.scenarios.loader import load_scenario
-from raftmon.driver.scenarios.runner import read_call_peers
 from raftmon.driver.search.faults.scenario_file import scenario_text
 from raftmon.driver.search.messages.replay import steps_of
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, find_run
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.driver.trials.sweep import open_sweep
 from raftmon.setup.errors import InputError
@@ -76,27 +76,20 @@ def test_a_scenario_that_is_saved_today_has_the_kill_of_its_run(tmp_path, peers)
     assert load_scenario(str(saved)).peers == peers
 
 
-def test_resumed_attempts_have_the_kill_of_the_earlier_ones(tmp_path):
-    for name, config in (("old", {}), ("new", {"peers": "resets"})):
-        run = save_run(tmp_path, {"config": config, "scenario": name, "call": "1"})
-        run.save(RESULTS, {"scenario": {"outcome": "shown"}})
-    assert read_call_peers("1", tmp_path) == {"old": "silence", "new": "resets"}
-
-
 def test_a_sweep_goes_on_with_the_kill_that_it_began_with(tmp_path):
     (tmp_path / "old").mkdir()
     shutil.copy(COMPARISON, tmp_path / "old" / "matrix.json")
-    matrix = Matrix.from_json(json.loads(COMPARISON.read_text()))
+    matrix = msgspec.json.decode(COMPARISON.read_bytes(), type=Matrix)
     open_sweep(tmp_path, "new", matrix, resume=False).close()
 
     for name, is_silent in (("old", True), ("new", False)):
         with contextlib.closing(open_sweep(tmp_path, name, matrix, resume=True)) as sweep:
-            assert ["--peers silence" in " ".join(cell.options) for cell in sweep.missing()] == [is_silent] * 3
+            assert ["--peers silence" in " ".join(cell.options) for cell in sweep.list_cells()] == [is_silent] * 3
 
 
 def test_a_comparison_finds_the_ledger_that_spelled_out_its_kill(tmp_path):
-    stored = Matrix.from_json(json.loads(COMPARISON.read_text()))
-    todays = replace(stored, faults=tuple(FAILURES[name] for name in COMPARED))
+    stored = msgspec.json.decode(COMPARISON.read_bytes(), type=Matrix)
+    todays = stored.change(faults=tuple(FAILURES[name] for name in COMPARED))
     assert locate_comparison(todays, tmp_path).name == f"compare-{todays.digest}"
 
     (tmp_path / "compare-ef7cf07e").mkdir()

@@ -16,7 +16,7 @@ from raftmon.driver.search.corpus import Corpus
 from raftmon.driver.search.faults.generator import Schedule
 from raftmon.driver.storage.index import select_runs
 from raftmon.driver.storage.run_folder import find_run
-from raftmon.driver.trials.sweep import Ledger
+from raftmon.driver.trials.ledger import Ledger
 from raftmon.monitor.raft.database.store import open_store
 from tests.stored.samples import RELEASES, list_stored, unpacked
 
@@ -94,9 +94,9 @@ def test_the_kept_messages_of_format_3_open_whole(tmp_path: Path, capsys: pytest
     assert statistics["losses"].items() >= {"lost": 7, "late": 6, "unknown": 0, "copies": 10, "forged": 1}.items()
 
 
-@pytest.mark.parametrize("number", [2, 3, 4])
+@pytest.mark.parametrize("number", [2, 3, 4, 5])
 def test_the_kept_ledger_of_each_format_opens_whole(tmp_path: Path, number: int) -> None:
     path = Path(shutil.copy(Path(__file__).with_name("formats") / f"ledger-{number}.sqlite", tmp_path))
     with contextlib.closing(Ledger(path)) as ledger:
-        (row,) = ledger.rows()
-    assert (row["system"], row["verdict"], row["outage_at_least"]) == ("memory", "valid", 0)
+        ((cell, row),) = ledger.read_entries()
+    assert (cell.system, row.verdict, row.outage_at_least) == ("memory", "valid", False)

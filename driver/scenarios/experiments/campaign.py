@@ -1,14 +1,20 @@
-"""Runs rounds of published experiments, and records them in a CSV file that a later call continues."""
+"""Runs rounds of published experiments, and writes them to a CSV file that a later call continues."""
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
+import hashlib
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import product
 from pathlib import Path
+
+import msgspec
 
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import counted
+from raftmon.driver.scenarios.attempt import Attempt, plan_attempt, read_attempt
 from raftmon.driver.scenarios.experiments.program import ExperimentProgram
 from raftmon.driver.scenarios.experiments.published import (
     Contender,
@@ -18,30 +24,33 @@ from raftmon.driver.scenarios.experiments.published import (
     why_not,
 )
 from raftmon.driver.scenarios.experiments.tables import read_csv, write_csv
-from raftmon.driver.scenarios.loader import AFFECTED
-from raftmon.driver.scenarios.records import AttemptResult, ExperimentSettings
-from raftmon.driver.scenarios.runner import Attempt, not_set_up, play_all, play_once
+from raftmon.driver.scenarios.records import ExperimentSettings
 from raftmon.driver.storage.output_kinds import has_content
-from raftmon.setup.errors import RaftmonError
+from raftmon.driver.trials.ledger import Entry, Ledger, open_ledger
+from raftmon.driver.trials.matrix import Cell
+from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.process.limits import START_S
 from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.user_text import read_user_text
 
 _LONGEST_REASON = 300
+_NOT_SET_UP = "not set up"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class CampaignConfig:
-    """``repeat`` rounds of each experiment on each system. ``record`` is the CSV file that gets the results."""
+    """``repeat`` rounds of each experiment on each system. ``csv`` gets the results, and may have some."""
 
     experiments: Sequence[Experiment]
     systems: Sequence[Contender]
     store: Path
-    record: Path
+    csv: Path | None = None
     resume: bool = False
     repeat: int = 1
     seed: int = 1
     jobs: int = 1
+    dask: str | None = None
     cut_s: float = 8.0
     after_s: float = 6.0
     stop_after_s: float | None = None
@@ -49,27 +58,73 @@ class CampaignConfig:
 
 
 def run_campaign(config: CampaignConfig, say: Callable[[str], None]) -> list[ExperimentResult]:
-    """Run the experiments, and return the results ordered by system. With ``resume``, recorded results count."""
-    earlier = []
-    if config.resume and has_content(config.record):
-        earlier = read_csv(read_user_text(config.record), str(config.record))
-    missing = _find_missing_runs(config.experiments, config.systems, config.repeat, earlier)
-    if earlier:
-        say(f"{config.record} has {counted(len(earlier), 'run')}: --cut, --after and --seed apply only to new runs")
-
+    """Run the experiments that are missing, and return all results, ordered by system."""
     for system in config.systems:
         objections = [why_not(scenario, system.system) for scenario in config.experiments]
         if reasons := set(filter(None, objections)):
             say(f"{system.label}: no scenario of five nodes: {', '.join(reasons)}")
 
-    results = list(earlier)
-    for number, result in enumerate(run_experiments(config, missing), 1):
-        results.append(result)
-        write_whole(config.record, write_csv(results))  # after each run, so that an interruption loses nothing
-        say(f"{number} of {len(missing)}: {result.scenario} on {result.system}: {_describe_result(result)}")
+    with TrialPool(config.store, jobs=config.jobs, dask=config.dask) as pool, _open_results(config) as ledger:
+        if earlier := ledger.read_entries():
+            say(f"{counted(len(earlier), 'run')} there already: --cut, --after and --seed apply only to new runs")
+        missing = ledger.select_missing(_plan_attempts(config), retry=_NOT_SET_UP)
 
-    system_order = [result.system for result in earlier] + [system.label for system in config.systems]
+        for number, (attempt, row) in enumerate(pool.map(_stop_in_time(missing, config.stop_after_s)), 1):
+            result = _make_result(attempt.cell, row)
+            ledger.add(*_make_entry(result))
+            if config.csv is not None:
+                write_whole(config.csv, write_csv(_read_results(ledger)))  # so that an interruption loses nothing
+            say(f"{number} of {len(missing)}: {result.scenario} on {result.system}: {_describe_result(result)}")
+        results = _read_results(ledger)
+
+    system_order = [cell.system for cell, _ in earlier] + [system.label for system in config.systems]
     return sorted(results, key=lambda result: system_order.index(result.system))
+
+
+@contextlib.contextmanager
+def _open_results(config: CampaignConfig) -> Iterator[Ledger]:
+    """Yield the ledger with the results that count. The user may have edited or moved a CSV file, so that file wins."""
+    name = "compare-scenarios"
+    if config.csv is not None:
+        name += "-" + hashlib.sha256(bytes(config.csv.resolve())).hexdigest()[:8]
+
+    with open_ledger(config.store, name, resume=config.resume and config.csv is None) as ledger:
+        csv = config.csv
+        if csv is None and config.resume and not ledger.read_entries():
+            csv = config.store / "compared.csv"  # releases up to 1.4 had this file in place of a ledger
+        if csv is not None and has_content(csv):
+            _import_results(ledger, read_csv(read_user_text(csv), str(csv)))
+        yield ledger
+
+
+def _import_results(ledger: Ledger, results: Sequence[ExperimentResult]) -> None:
+    """Add the rows of a CSV file. Earlier releases wrote a round twice if another round could not be set up."""
+    measured_keys: set[str] = set()
+    for result in results:
+        entry = _make_entry(result)
+        while result.measured is not None and entry.cell.key in measured_keys:
+            entry = _make_entry(dataclasses.replace(result, round=int(entry.cell.seed) + 1))
+        if entry.cell.key not in measured_keys:
+            ledger.add(*entry)
+        if result.measured is not None:
+            measured_keys.add(entry.cell.key)
+
+
+def _make_entry(result: ExperimentResult) -> Entry:
+    row = RunRow(verdict=result.verdict, path=result.run or None, details=msgspec.to_builtins(result))
+    return Entry(_make_cell(result.scenario, result.system, result.round), row)
+
+
+def _make_cell(scenario: str, system: str, round_number: int) -> Cell:
+    """Return the cell of a round. It lacks the seed, because ``--seed`` may differ from one call to the next."""
+    return Cell(system=system, workload=scenario, seed=str(round_number))
+
+
+def _read_results(ledger: Ledger) -> list[ExperimentResult]:
+    results = []
+    for _, row in ledger.read_entries():
+        results.append(msgspec.convert({**row.details, "run": row.path or ""}, ExperimentResult))
+    return results
 
 
 def _describe_result(result: ExperimentResult) -> str:
@@ -84,67 +139,39 @@ def _describe_result(result: ExperimentResult) -> str:
     return f"{outage}, {measured.terms} + {measured.terms_after} terms, {elections}, {result.verdict}"
 
 
-def _find_missing_runs(
-    scenarios: Sequence[Experiment], systems: Sequence[Contender], repeat: int, earlier: Sequence[ExperimentResult]
-) -> list[tuple[Experiment, Contender, int]]:
-    """Return each experiment, system and round without a result. Systems take turns, so that load affects all."""
-    measured = [(row.scenario, row.system) for row in earlier if row.measured is not None]
-    missing = []
-    for round_number in range(repeat):
-        for scenario in scenarios:
-            for system in systems:
-                finished_rounds = measured.count((scenario.name, system.label))
-                is_applicable = why_not(scenario, system.system) is None
-                if is_applicable and round_number >= finished_rounds:
-                    missing.append((scenario, system, round_number))
-    return missing
-
-
-def run_experiments(
-    config: CampaignConfig, wanted: Iterable[tuple[Experiment, Contender, int]]
-) -> Iterator[ExperimentResult]:
-    """Run each (experiment, system, round), ``config.jobs`` at a time, and yield the results as the runs end.
-
-    No run starts after ``config.stop_after_s`` seconds.
-    """
-    began_s = time.monotonic()
-
-    def plan_attempts() -> Iterator[Attempt]:
-        """Yield an attempt for each wanted run. It is lazy, so the time limit is checked as the runs proceed."""
-        for experiment, contender, round_number in wanted:
-            if config.stop_after_s is not None and time.monotonic() - began_s > config.stop_after_s:
-                return
-            settings = ExperimentSettings(contender.system, contender.server, config.cut_s, config.after_s)
+def _plan_attempts(config: CampaignConfig) -> Iterator[Attempt]:
+    """Yield an attempt for each round, experiment and system. Systems take turns, so that load affects all."""
+    for round_number, experiment, system in product(range(config.repeat), config.experiments, config.systems):
+        if why_not(experiment, system.system) is None:
+            settings = ExperimentSettings(system.system, system.server, config.cut_s, config.after_s)
             scenario = ExperimentProgram(experiment, settings).to_scenario(config.start_timeout_s)
-            yield Attempt(scenario, AFFECTED, contender.label, config.seed + round_number, settings)
-
-    def play(attempt: Attempt) -> AttemptResult:
-        """Make one attempt, and turn an error into the result "could not be set up"."""
-        attempt_began_s = time.time()
-        try:
-            return play_once(attempt, config.store, call="")
-        except RaftmonError as error:  # one unavailable system does not end the comparison
-            return not_set_up(str(error), attempt_began_s)
-
-    for attempt, result in play_all(plan_attempts(), config.jobs, play, say=lambda _text: None):
-        yield _make_table_row(attempt, result, round_number=attempt.seed - config.seed)
+            attempt = plan_attempt(scenario, system.label, config.seed + round_number, experiment=settings)
+            yield dataclasses.replace(attempt, cell=_make_cell(experiment.name, system.label, round_number))
 
 
-def _make_table_row(attempt: Attempt, result: AttemptResult, round_number: int) -> ExperimentResult:
-    """Return the measurements of an attempt as a row of the comparison, or a row that says why there are none."""
-    name = attempt.loaded.scenario.name
-    findings = result.get("experiment")
+def _stop_in_time(attempts: Iterable[Attempt], stop_after_s: float | None) -> Iterator[Attempt]:
+    """Yield attempts until the time is over. The pool takes one only when it can start."""
+    began_s = time.monotonic()
+    for attempt in attempts:
+        if stop_after_s is not None and time.monotonic() - began_s > stop_after_s:
+            return
+        yield attempt
+
+
+def _make_result(cell: Cell, row: RunRow) -> ExperimentResult:
+    """Return the measurements of an attempt, or why there are none. One unavailable system does not end the others."""
+    findings = read_attempt(row).experiment
     if findings is None:
-        reason = (result["sentence"] or "")[:_LONGEST_REASON]
-        return ExperimentResult(name, attempt.version, round_number, "not set up", measured=None, why=reason)
+        reason = (row.sentence or "")[:_LONGEST_REASON]
+        return ExperimentResult(cell.workload, cell.system, int(cell.seed), _NOT_SET_UP, measured=None, why=reason)
 
     return ExperimentResult(
-        scenario=name,
-        system=attempt.version,
-        round=round_number,
+        scenario=cell.workload,
+        system=cell.system,
+        round=int(cell.seed),
         verdict=findings["verdict"],
         measured=Measurements.from_json(findings["measured"]),
         why=findings["broken"] or "",
-        run=result["run"],
+        run=row.path or "",
         busy_percent=findings["busy_percent"],
     )

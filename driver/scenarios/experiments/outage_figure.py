@@ -9,7 +9,7 @@ from raftmon.driver.scenarios.experiments import svg
 from raftmon.driver.scenarios.experiments.published import ExperimentResult, Measurements
 from raftmon.driver.scenarios.experiments.svg import Axis, draw, draw_line, draw_text
 from raftmon.driver.scenarios.experiments.tables import by_cell, list_axes
-from raftmon.driver.trials.single_run import choose_median
+from raftmon.driver.trials.rows import choose_median
 
 _TITLE = "Longest outage of the whole cluster (median; line: least to most)"
 _LEFT = 140

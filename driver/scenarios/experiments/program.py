@@ -32,7 +32,7 @@ from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.trials.single_run import row_of
+from raftmon.driver.trials.rows import summarize_results
 from raftmon.setup.util.eventlog import open_event_log
 
 LEAD_S = 2.0
@@ -118,7 +118,7 @@ class ExperimentExecution(ScenarioExecution):
         facts = structs.replace(self._program.facts, began_ns=int(history.columns.call_ns.min()))
         results = conclude(folder, facts, open_event_log(folder.events, "driver"), keep_data=False)
         measured = asdict(measure(successes(history), window, require_raft(Recording(folder))))
-        row = row_of(results)
+        row = summarize_results(results)
         measured["longest_outage_ms"] = row.outage_ms
 
         verdict = results.valid

@@ -1,54 +1,105 @@
-"""Decides which of several systems or settings fails over faster. Pure.
+"""Decides which of several systems or settings recovers faster, and says what to do if the runs cannot tell. Pure.
 
 A run is one observation, because the failovers of one run share its cluster and its load. Each ordered pair of
 systems gets Mann and Whitney's exact one-sided rank test, which assumes no distribution. All these tests of a
-comparison share the chance of a false alarm (Bonferroni), so each pair is in effect tested on both sides.
+comparison share the chance of a false winner (Bonferroni), so each pair is in effect tested on both sides.
+
+The obvious advice for runs that cannot tell is to double them. But a user who doubles until there is a winner gets
+another chance of a false one each time, and for equal settings the advice never ends. So the advice leads to at most
+two comparisons that can name a winner, a small one and one with ``ENOUGH_RUNS``, and these two share the 5%.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from raftmon.driver.quantities import enumerated
 
-_SIGNIFICANCE = 0.05
-METHOD = f"Method: exact two-sided Mann-Whitney tests of the failovers, at {_SIGNIFICANCE:.0%} in all (Bonferroni)."
+ENOUGH_RUNS = 20
+"""With so many runs of each system, no further ones are advised."""
+_SIGNIFICANCE_OF_FEW = 0.03
+_SIGNIFICANCE_OF_ENOUGH = 0.02
+METHOD = (
+    f"Method: exact two-sided Mann-Whitney tests (Bonferroni), at {_SIGNIFICANCE_OF_FEW:.0%} in all, "
+    f"or at {_SIGNIFICANCE_OF_ENOUGH:.0%} from {ENOUGH_RUNS} runs on."
+)
 
 
-def rank_failovers(by_system: Mapping[str, Sequence[float | None]], experiments: int = 1) -> str:
-    """Return a sentence on which of two or more systems fails over faster, or on how many runs it takes to tell.
+class Measure(NamedTuple):
+    """The words for what is ranked."""
 
-    ``by_system`` has each run's failover, or None. The whole comparison has ``experiments`` such sentences.
+    noun: str
+    is_better: str
+
+
+FAILOVER = Measure("failover", "fails over faster")
+OUTAGE = Measure("outage", "has shorter outages")
+
+
+class Sample(NamedTuple):
+    """The ``runs`` of one system: the lengths that were measured, and how many runs have none for a known reason."""
+
+    runs: int
+    lengths_ms: Sequence[float]
+    kept_leader: int = 0
+    unfinished: int = 0
+
+
+def rank_systems(samples: Mapping[str, Sample], measure: Measure = FAILOVER, experiments: int = 1) -> str:
+    """Return a sentence on what the runs show about each system, and on which recovers faster.
+
+    The whole comparison has ``experiments`` such sentences.
     """
-    significance = _SIGNIFICANCE / (math.perm(len(by_system), 2) * experiments)
-    measured = {system: runs for system, runs in by_system.items() if any(ms is not None for ms in runs)}
     clauses = []
-    open_pairs = math.comb(len(measured), 2)
-    for system, runs in measured.items():
-        if slower := [other for other in measured if _compute_p_value(runs, measured[other]) <= significance]:
-            clauses.append(f"{system} fails over faster than {enumerated(slower)}")
+    for system, sample in samples.items():
+        if sample.kept_leader:
+            clauses.append(f"{system} kept its leader in {sample.kept_leader} of {sample.runs} runs")
+        if sample.unfinished:
+            clauses.append(f"the {measure.noun} of {system} did not end in {sample.unfinished} of {sample.runs} runs")
+        if not (sample.lengths_ms or sample.kept_leader or sample.unfinished):
+            clauses.append(f"no {measure.noun} could be measured on {system}")
+
+    measured = {system: sample for system, sample in samples.items() if sample.lengths_ms}
+    if any(sample.unfinished for sample in samples.values()):
+        # The runs that ended are the faster ones, so they would flatter their system, however many there are.
+        clauses.append("let the clients work longer after the fault begins: raise --duration")
+    elif len(measured) > 1:
+        clauses += _compare_pairs(measured, measure, tests=math.perm(len(samples), 2) * experiments)
+    return f"Result: {'; '.join(clauses)}." if clauses else ""
+
+
+def _compare_pairs(samples: Mapping[str, Sample], measure: Measure, tests: int) -> list[str]:
+    """Return a clause for each system that beats others, and one for the pairs that the runs cannot tell apart."""
+    runs = max(sample.runs for sample in samples.values())
+    significance = (_SIGNIFICANCE_OF_FEW if runs < ENOUGH_RUNS else _SIGNIFICANCE_OF_ENOUGH) / tests
+    clauses = []
+    open_pairs = math.comb(len(samples), 2)
+    for system, sample in samples.items():
+        if slower := [other for other in samples if _compute_p_value(sample, samples[other]) <= significance]:
+            clauses.append(f"{system} {measure.is_better} than {enumerated(slower)}")
             open_pairs -= len(slower)
+    if not open_pairs:
+        return clauses
 
-    if open_pairs:
-        repeat = 2 * max(map(len, measured.values()))
-        while 1 / math.comb(2 * repeat, repeat) > significance:  # the p-value of runs that do not overlap at all
-            repeat += 1
-        question = "the other pairs apart" if clauses else "which fails over faster"
-        clauses.append(f"these runs cannot tell {question}, and more are needed: use --repeat {repeat} at least")
-    if unmeasured := [system for system in by_system if system not in measured]:
-        clauses.append(f"no failover was measured on {enumerated(unmeasured)}")
-    return f"Result: {'; '.join(clauses)}."
+    if runs >= ENOUGH_RUNS:
+        pairs = " between the other pairs" if clauses else ""
+        return [*clauses, f"{runs} runs of each show no difference of the {measure.noun}s{pairs}"]
+
+    fewest = 1
+    while 1 / math.comb(2 * fewest, fewest) > significance:  # the p-value of runs that do not overlap at all
+        fewest += 1
+    question = "the other pairs apart" if clauses else f"which {measure.is_better}"
+    return [*clauses, f"these runs cannot tell {question}: use --repeat {fewest if runs < fewest else ENOUGH_RUNS}"]
 
 
-def _compute_p_value(faster: Sequence[float | None], slower: Sequence[float | None]) -> float:
-    """Return the p-value of the failovers in ``faster`` being shorter.
+def _compute_p_value(faster: Sample, slower: Sample) -> float:
+    """Return the p-value of the lengths in ``faster`` being shorter.
 
-    The exact distribution knows no ties, and a missing failover may be one that never ended. Both are therefore
-    decided against the claim, which can only raise the p-value.
+    The exact distribution knows no ties. They are decided against the claim, which can only raise the p-value.
     """
     from scipy.stats import mannwhitneyu  # its import takes longer than the rest of the command
 
-    at_most_ms = [math.inf if ms is None else math.nextafter(ms, math.inf) for ms in faster]
-    at_least_ms = [0.0 if ms is None else ms for ms in slower]
-    return float(mannwhitneyu(at_most_ms, at_least_ms, alternative="less", method="exact").pvalue)
+    at_most_ms = [math.nextafter(ms, math.inf) for ms in faster.lengths_ms]
+    return float(mannwhitneyu(at_most_ms, slower.lengths_ms, alternative="less", method="exact").pvalue)

@@ -2,34 +2,38 @@
 
 from __future__ import annotations
 
-import contextlib
+import math
 import shutil
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, cast
 
+import msgspec
 import numpy as np
+from msgspec.structs import asdict, replace
 
 from raftmon.adapters.registry import system_kind
-from raftmon.driver.analysis.account.reading import require_raft
-from raftmon.driver.histories.outages import answer_times
+from raftmon.driver.analysis.account.reading import read_account
+from raftmon.driver.analysis.account.record import RaftAccount
+from raftmon.driver.analysis.results.statistics import list_failovers_ms
+from raftmon.driver.histories.outages import answer_times, longest_silence_ms
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, TIMERS_OF_2021
-from raftmon.driver.storage.older_runs.config import FORMER_COMPARED_FAULTS
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.trials.campaign import LocalWorkers
-from raftmon.driver.trials.matrix import Cell, Matrix
-from raftmon.driver.trials.single_run import RunRow, row_of, run_or_raise
+from raftmon.driver.storage.results import Results
+from raftmon.driver.trials.ledger import Entry, offering_resume
+from raftmon.driver.trials.matrix import Cell, Matrix, asked_system
+from raftmon.driver.trials.older_ledgers import spell_as_formerly, spell_as_today
+from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.run_trial import RunTrial, read_details
 from raftmon.driver.trials.sweep import locate_sweep, open_sweep
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.binaries.servers import spec_of
-from raftmon.setup.errors import InputError
 
 _LONGEST_RUN_S = 25 * 3600.0  # clients may work for a day
 _SHORTEST_BIN_S = 0.5
 _MOST_BINS = 240
 _EXPERIMENT_OF_FAULT = {FAILURES[name]: name for name in COMPARED}
-_EXPERIMENT_OF_FAULT |= {former: _EXPERIMENT_OF_FAULT[fault] for fault, former in FORMER_COMPARED_FAULTS.items()}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,94 +51,144 @@ class Course:
     candidacies_s: Sequence[float] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ComparedRun:
-    """One run of a comparison. ``row`` has the figures that a sweep has too, and ``warnings`` what limits them."""
+class Observation(msgspec.Struct, frozen=True, kw_only=True):
+    """What a comparison measures in a run, and keeps in its ledger. None: the run does not show it."""
+
+    server: str = ""
+    kept_leader: bool | None = None
+    failover_ms: float | None = None
+    """The longest failover. It is None if one ``is_unfinished``."""
+    is_unfinished: bool = False
+    outage_ms: float | None = None
+    """The longest outage, or else the longest time without a response."""
+    course: Course = Course(duration_s=0.0, answers_per_s=())
+    warnings: Sequence[str] = ()
+
+
+class ComparedRun(Observation, frozen=True, kw_only=True):
+    """One run of a comparison. ``row`` has the figures that a sweep has too."""
 
     experiment: str
     system: str
     seed: str
-    server: str = ""
     row: RunRow
-    course: Course
-    warnings: Sequence[str] = ()
 
     def to_json(self) -> dict[str, Any]:
         """Return the run's figures."""
+        shows_leaders = self.failover_ms is not None or self.is_unfinished or self.kept_leader
         return {
             "experiment": self.experiment,
             "system": self.system,
             "seed": self.seed,
             "verdict": self.row.verdict,
-            "longest_outage_ms": self.row.outage_ms,
+            "longest_outage_ms": self.outage_ms,
             "longest_outage_at_least": self.row.outage_at_least,
-            "leaders": len(self.course.leaders_s),
+            "leaders": len(self.course.leaders_s) if shows_leaders else None,
             "call_p50_ms": self.row.call_p50_ms,
             "call_p99_ms": self.row.call_p99_ms,
             "unsent": self.row.unsent,
             "warnings": "; ".join(self.warnings),
             "path": self.row.path,
-            "longest_failover_ms": self.row.longest_failover_ms,
+            "longest_failover_ms": self.failover_ms,
+            "failover_unfinished": self.is_unfinished,
+            "kept_leader": self.kept_leader,
         }
 
 
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """The runs of a comparison. ``fault`` is the user's own schedule, or empty for reckon's experiments."""
+
+    matrix: Matrix
+    fault: str = ""
+    has_reckons_timers: bool = False
+
+    def plan_trial(self, cell: Cell) -> RunTrial:
+        """Return the trial for a cell of the matrix. The system's own settings come later, and therefore win."""
+        system = asked_system(cell.system).name
+        timers = TIMERS_OF_2021 if self.has_reckons_timers and system_kind(system).takes_election_ms else ()
+        options = ("--name", f"compare-{Path(system).stem}", *timers, *cell.options)
+        return RunTrial(cell=replace(cell, options=options), time_limit_s=_LONGEST_RUN_S, measure=observe_run)
+
+    def name_experiment(self, cell: Cell) -> str:
+        """Return the name of reckon's experiment that a cell belongs to, or else its fault."""
+        fault = self.fault or spell_as_today(cell.fault)
+        return _EXPERIMENT_OF_FAULT.get(fault, fault)
+
+
 def locate_comparison(matrix: Matrix, store: Path) -> Path:
-    """Return the folder with the list of a comparison's runs, which an earlier release may have begun."""
-    former = replace(matrix, faults=tuple(FORMER_COMPARED_FAULTS.get(fault, fault) for fault in matrix.faults))
-    folder = locate_sweep(store, "compare", former)
+    """Return the folder with the ledger of a comparison, which an earlier release may have begun."""
+    folder = locate_sweep(store, "compare", spell_as_formerly(matrix))
     return folder if folder.exists() else locate_sweep(store, "compare", matrix)
 
 
 def observe_systems(
-    matrix: Matrix, store: Path, say: Callable[[str], None], *, resume: bool, jobs: int = 1
+    comparison: Comparison, pool: TrialPool, say: Callable[[str], None], *, resume: bool
 ) -> list[ComparedRun]:
     """Run every system with every fault and seed, and return the measurements. ``resume`` keeps earlier runs."""
-    is_reckons = all(fault in _EXPERIMENT_OF_FAULT for fault in matrix.faults)
-
-    def report_run(cell: Cell, row: RunRow, where: str) -> None:
-        experiment = f"{_EXPERIMENT_OF_FAULT[cell.fault]} on " if is_reckons else ""
-        say(f"{experiment}{cell.system}, seed {cell.seed}: {row.verdict} ({where})")
-
-    def run_with_name(options: Sequence[str], store: Path, *, timeout_s: float) -> RunRow:
-        system = options[options.index("--system") + 1]
-        timers = TIMERS_OF_2021 if is_reckons and system_kind(system).takes_election_ms else ()
-        return run_or_raise(("--name", f"compare-{Path(system).stem}", *timers, *options), store, timeout_s=timeout_s)
-
-    workers = LocalWorkers(jobs, say, run_with_name)
-    folder = locate_comparison(matrix, store)
+    matrix = comparison.matrix
     if not resume:
-        shutil.rmtree(folder, ignore_errors=True)  # removes the sweep's list of runs, but not the runs
-        folder = locate_comparison(matrix, store)
-
+        shutil.rmtree(locate_comparison(matrix, pool.store), ignore_errors=True)  # the ledger, but not the runs
+    folder = locate_comparison(matrix, pool.store)
     is_begun = folder.exists()
-    with contextlib.closing(open_sweep(store, folder.name, None if is_begun else matrix, resume=is_begun)) as sweep:
-        say(f"{matrix.count} runs, {len(sweep.missing())} to do")
-        sweep.run(workers, store, _LONGEST_RUN_S, "all", report_run)
-        return [read_run(RunFolder(Path(row["path"])), row["system"]) for row in sweep.rows()]
+
+    with open_sweep(pool.store, folder.name, None if is_begun else matrix, resume=is_begun) as sweep, offering_resume():
+        missing = sweep.select_missing(map(comparison.plan_trial, sweep.list_cells()), retry="error")
+        say(f"{matrix.count} runs, {len(missing)} to do")
+        for cell, row, progress in sweep.run(pool, missing):
+            if row.path is None:  # the run was refused, and so would the others be
+                raise row.to_error()
+            experiment = "" if comparison.fault else f"{comparison.name_experiment(cell)} on "
+            say(f"{experiment}{cell.system}, seed {cell.seed}: {row.verdict} ({progress})")
+        return [_make_compared_run(comparison, entry) for entry in sweep.read_entries()]
 
 
-def read_run(folder: RunFolder, system: str) -> ComparedRun:
-    """Measure a run. Raises InputError if no fault was healed, or no message decoded."""
-    results = Recording(folder).results
-    if not any(fault["did"] and fault["stop_ns"] for fault in results.faults):
-        raise InputError(f"no fault was injected and healed in {folder.path}: nothing can be compared")
+def _make_compared_run(comparison: Comparison, entry: Entry) -> ComparedRun:
+    cell, row = entry
+    observation = read_details(row, Observation, observe_run)
+    if observation is None:
+        observation = Observation(failover_ms=row.longest_failover_ms, outage_ms=row.outage_ms or None)
+    experiment = comparison.name_experiment(cell)
+    return ComparedRun(**asdict(observation), experiment=experiment, system=cell.system, seed=cell.seed, row=row)
 
-    config = folder.config
-    return ComparedRun(
-        experiment=_EXPERIMENT_OF_FAULT.get(config["faults"]) or config["faults"],
-        system=system,
-        seed=config["seed"],
-        server=spec_of(config.get("server") or ""),
-        row=row_of(results, str(folder.path)),
-        course=_read_course(folder),
+
+def observe_run(recording: Recording) -> Observation:
+    """Measure a run. One that failed, or in which no fault acted, says nothing about leaders and outages."""
+    results = recording.results
+    began_ns = results.began_ns
+    if results.error or began_ns is None or results.ended_ns is None:
+        return Observation()
+    if not any(fault["did"] for fault in results.faults):
+        return Observation(warnings=[*results.warnings, "no fault was injected, so this run is not compared"])
+
+    account = read_account(recording, results)
+    failovers_ms = list_failovers_ms(account, began_ns, results.ended_ns)
+    is_unfinished = math.inf in (failovers_ms or ())
+
+    # A short outage is not in the results. It matters here, because the better setting often has only such outages.
+    stopped_ns = min(results.ended_ns, began_ns + round(recording.settings.duration_s * 1e9))
+    silence_ms = round(longest_silence_ms(answer_times(recording.history), began_ns, stopped_ns), 1)
+
+    return Observation(
+        server=spec_of(recording.settings.server or ""),
+        kept_leader=_ask_nodes_if_leader_stayed(results) if failovers_ms is None else not failovers_ms,
+        failover_ms=max(failovers_ms) if failovers_ms and not is_unfinished else None,
+        is_unfinished=is_unfinished,
+        outage_ms=max((outage.ms for outage in results.outages), default=silence_ms),
+        course=_read_course(recording, account.raft),
         warnings=[*results.warnings, *(f"disturbed: {why}" for why in results.disturbed)],
     )
 
 
-def _read_course(folder: RunFolder) -> Course:
-    recording = Recording(folder)
+def _ask_nodes_if_leader_stayed(results: Results) -> bool | None:
+    """Whether the nodes named the same leader and term before and after the work. None if the system has no terms."""
+    before, after = results.leader_before, results.leader_after
+    return before == after if before and after and before.term and after.term else None
+
+
+def _read_course(recording: Recording, raft: RaftAccount) -> Course:
     began_ns = recording.zero_ns
-    duration_s = folder.config["duration_s"]
+    duration_s = recording.settings.duration_s
 
     def to_seconds(time_ns: int | None) -> float:
         return float(duration_s if time_ns is None else (time_ns - began_ns) / 1e9)
@@ -143,7 +197,7 @@ def _read_course(folder: RunFolder) -> Course:
         return [time_s for time_s in map(to_seconds, times_ns) if 0 <= time_s <= duration_s]
 
     faults_s = []
-    for fault in Recording(folder).results.faults:
+    for fault in recording.results.faults:
         if cuts := fault.get("cuts"):
             faults_s += [(to_seconds(cut["start_ns"]), to_seconds(cut["stop_ns"])) for cut in cuts]
         elif periods := dict(fault).get("in_force"):
@@ -151,9 +205,8 @@ def _read_course(folder: RunFolder) -> Course:
         elif fault["did"]:
             faults_s.append((to_seconds(fault["in_force_ns"]), to_seconds(fault["stop_ns"])))
 
-    bins = min(_MOST_BINS, round(duration_s / _SHORTEST_BIN_S))
+    bins = min(_MOST_BINS, max(1, round(duration_s / _SHORTEST_BIN_S)))
     answers, _ = np.histogram((answer_times(recording.history) - began_ns) / 1e9, bins, (0, duration_s))
-    raft = require_raft(recording)
     lost = [each.candidacy for each in raft.elections if each.victory is None and each.candidacy.group == raft.group]
     return Course(
         duration_s=duration_s,

@@ -11,7 +11,7 @@ from dataclasses import asdict
 from raftmon.driver.escaping import markdown_table
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.scenarios.experiments.published import EXPERIMENTS, MEASURES, ExperimentResult, Measurements
-from raftmon.driver.trials.single_run import choose_median
+from raftmon.driver.trials.rows import choose_median
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.grouping import group_pairs
 

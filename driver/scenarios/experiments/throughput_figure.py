@@ -38,7 +38,8 @@ def draw_throughput(runs: Sequence[ComparedRun]) -> str:
         panels = [[run for run in row if run.system == system] for system in systems]
         for column, panel in enumerate(panels):
             time = Axis(column * _COLUMN_WIDTH + _LEFT, _PLOT_WIDTH, row[0].course.duration_s)
-            parts += _draw_panel(panel, time, throughput)
+            if panel:
+                parts += _draw_panel(panel, time, throughput)
         top += _TITLE_HEIGHT + _PLOT_HEIGHT + _GAP + _LANE_HEIGHT * max(map(len, panels)) + _AXIS_HEIGHT
 
     width = max(_LEGEND_WIDTH, len(systems) * _COLUMN_WIDTH)

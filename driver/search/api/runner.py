@@ -27,7 +27,7 @@ from raftmon.driver.search.api.worker import ProgramRunner
 from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES, check_minutes
 from raftmon.driver.search.engine.report import check_scenario_file, unused_path, written_if_room
 from raftmon.driver.storage.run_folder import RunFolder, check_store
-from raftmon.driver.trials.campaign import dask_workers
+from raftmon.driver.trials.dask_client import connect_dask, count_hosts
 from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.setup.binaries.release_numbers import has_fix
 from raftmon.setup.binaries.servers import resolve
@@ -165,16 +165,16 @@ def _load_library_bugs(config: ApiSearchConfig) -> list[KnownFault]:
 def _open_clusters(config: ApiSearchConfig, api: Api, folder: RunFolder, say: Say) -> Iterator[ProgramRunner]:
     """Yield the clusters on this machine, or those on Dask's workers."""
     with contextlib.ExitStack() as stack:
-        dask = stack.enter_context(dask_workers(config.dask, say))
+        dask = stack.enter_context(connect_dask(config.dask))
         if dask is None:
             clusters = config.jobs or min(_MAX_LOCAL_CLUSTERS, api.clusters * count_processors())
             if api.in_memory:
                 stack.enter_context(nodes_in_memory(folder))
         else:
-            clusters = config.jobs or api.clusters * dask.count
+            clusters = config.jobs or api.clusters * count_hosts(dask)
 
         say(f"seed {config.seed}, {clusters} clusters")
-        runner = ProgramRunner(config.subject, folder.path, clusters, None if dask is None else dask.client)
+        runner = ProgramRunner(config.subject, folder.path, clusters, dask)
         yield stack.enter_context(contextlib.closing(runner))
 
 

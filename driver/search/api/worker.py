@@ -23,8 +23,9 @@ from raftmon.driver.search.api.program import Program
 from raftmon.driver.search.api.spec_loader import declared_api
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.trials.pool import WorkerPool, WorkerSite
+from raftmon.driver.trials.pool import WorkerPool
 from raftmon.driver.trials.sandbox_worker import SandboxWorker
+from raftmon.driver.trials.worker import WorkerSite
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.network.namespaces import Network
 from raftmon.setup.plugins.registry import whole_path

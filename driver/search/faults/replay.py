@@ -10,12 +10,13 @@ from raftmon.driver.analysis.run_diff import differences
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import schedule_text
 from raftmon.driver.run.plan import make_plan
-from raftmon.driver.run.replay import options_of, replayed
+from raftmon.driver.run.replay import replayed
 from raftmon.driver.search.faults.recorded import recorded_faults, with_nth_trigger
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, check_store
-from raftmon.driver.trials.oracle import SPARE_S
-from raftmon.driver.trials.single_run import RunRow, run_or_raise
+from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.run_trial import RunTrial
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.errors import InputError
 
 
@@ -48,8 +49,10 @@ def replay_run(
         config = dataclasses.replace(config, faults=schedule_text(timed_faults))
     say(f"{how}: {config.faults}")
 
-    row = run_or_raise(options_of(config), store, timeout_s=config.duration_s + SPARE_S)
-    assert row.path is not None
+    with TrialPool(store) as pool:
+        row = pool.execute(RunTrial.from_config(config))
+    if row.path is None:
+        raise row.to_error()
     return RunReplay(row, config.faults, how, differences(Recording(folder), Recording.open(Path(row.path))))
 
 

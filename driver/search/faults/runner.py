@@ -27,8 +27,8 @@ from raftmon.driver.search.faults.generator import POOL, TRIGGERS, FaultGenerato
 from raftmon.driver.search.faults.search import FaultFinding, FaultSearch, FaultTriage
 from raftmon.driver.search.faults.worker import FaultWorker
 from raftmon.driver.storage.run_folder import check_store
-from raftmon.driver.trials.campaign import dask_workers
 from raftmon.driver.trials.pool import WorkerPool
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import write_whole
@@ -60,14 +60,12 @@ def search_faults(config: FaultSearchConfig, say: Say = say_nothing) -> FaultSea
     generator = FaultGenerator(kinds, run.duration_s, Random(run.seed), triggers, nodes, deal=not config.blind)
 
     start_worker = partial(FaultWorker, cluster_config)
-    with dask_workers(config.dask, say) as dask:
-        if dask is None:
-            with WorkerPool(start_worker, 1, config.store) as pool:
-                return run_fault_search(FaultSearch(config, corpus, generator, pool, say))
-        with WorkerPool(start_worker, dask.count, config.store, dask=dask.client) as pool:
-            return run_fault_search(
-                FaultSearch(config, corpus, generator, pool, say, dask.once), count_workers=partial(dask.resize, pool)
-            )
+    with (
+        TrialPool(config.store, say, dask=config.dask) as runs,
+        WorkerPool(start_worker, runs.jobs, config.store, dask=runs.dask) as clusters,
+    ):
+        search = FaultSearch(config, corpus, generator, clusters, runs, say)
+        return run_fault_search(search, count_workers=None if runs.dask is None else partial(runs.resize, clusters))
 
 
 def run_fault_search(

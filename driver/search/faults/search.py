@@ -38,7 +38,7 @@ from raftmon.driver.trials.oracle import Oracle
 from raftmon.driver.trials.pool import WorkerPool
 from raftmon.driver.trials.repeats import Policy
 from raftmon.driver.trials.shrinker import Shrinker
-from raftmon.driver.trials.single_run import RunOnce, run_once
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.driver.trials.worker import Say
 from raftmon.setup.errors import InputError, RaftmonError
 
@@ -49,7 +49,7 @@ FaultFinding = Finding[FaultCase, FaultTrialResult]
 
 
 class FaultSearch(Search[FaultCase, FaultTrialResult]):
-    """Runs schedules of faults on the warm clusters of ``pool``. ``once`` executes a separate run (``run_once``)."""
+    """Runs schedules of faults on the warm clusters of ``pool``. ``runs`` repeats a failure in separate runs."""
 
     policy = Policy.AT_LEAST_ONCE
 
@@ -59,14 +59,14 @@ class FaultSearch(Search[FaultCase, FaultTrialResult]):
         corpus: Corpus[Schedule],
         generator: FaultGenerator,
         pool: WorkerPool[FaultCase, FaultTrialResult],
+        runs: TrialPool,
         say: Say,
-        once: RunOnce = run_once,
     ) -> None:
         self.config = config
         self.corpus = corpus
         self.pool = pool
         self.say = say
-        self.once = once
+        self.runs = runs
         self.repeats = config.confirm
         self.incidents: list[SearchIncident] = []
         self.violations: list[FoundViolation] = []
@@ -183,7 +183,7 @@ class FaultTriage(Triage[FaultCase, FaultTrialResult]):
         self.shrinks = search.config.shrink_minutes is not None and search.repeats > 0
         store = search.config.store
         self._saved_trial = _save_as_run(candidate.result, search.as_separate_run(candidate.case), store)
-        self._oracle = Oracle(frozenset(candidate.result.failing), store, search.say, search.once)
+        self._oracle = Oracle(frozenset(candidate.result.failing), search.runs, search.say)
 
     @property
     def _failed_run(self) -> Path:

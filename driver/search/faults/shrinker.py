@@ -25,10 +25,11 @@ from raftmon.driver.search.faults.scenario_file import scenario_text, server_spe
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.run_folder import RunFolder, check_store, find_run
-from raftmon.driver.trials.campaign import dask_workers
-from raftmon.driver.trials.oracle import Oracle, failing_checkers
+from raftmon.driver.trials.oracle import Oracle
 from raftmon.driver.trials.repeats import Policy, Repeats
+from raftmon.driver.trials.rows import find_violations
 from raftmon.driver.trials.shrinker import Shrinker
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import write_whole
@@ -169,11 +170,8 @@ def shrink_run(config: ShrinkConfig, say: Say = say_nothing) -> ShrinkResult:
     check_scenario_file(target)
     check_store(config.store)
 
-    oracle = Oracle(frozenset(), config.store, say)
-    with dask_workers(config.dask, say) as dask:
-        if dask is not None:
-            oracle.once = dask.once
-            oracle.at_once = dask.count
+    with TrialPool(config.store, say, dask=config.dask) as pool:
+        oracle = Oracle(frozenset(), pool, say)
         return shrink(folder, run_config, target=target, minutes=config.minutes, trials=config.trials, oracle=oracle)
 
 
@@ -182,7 +180,7 @@ def shrink(
 ) -> ShrinkResult:
     """Shrink a run, write the scenario, and run it ``trials`` times. Raises InputError if the run is not *invalid*."""
     results = Recording(folder).results
-    oracle.wanted = failing_checkers(results)
+    oracle.wanted = frozenset(find_violations(results))
     if not oracle.wanted:
         raise InputError(f"{folder.path} is {results.valid}: only a run that is invalid can be shrunk")
 
@@ -222,7 +220,7 @@ def _measure_scenario(
     result: ShrinkResult, config: RunConfig, faults: Sequence[PlannedFault], trials: int, oracle: Oracle
 ) -> None:
     """Add to ``result`` how often its scenario fails, and how often each prefix of the faults does."""
-    attempts = play_on(server_spec(config), load_scenario(str(result.path)), trials, oracle.store, oracle.say)
+    attempts = play_on(server_spec(config), load_scenario(str(result.path)), trials, oracle.pool, oracle.say)
     result.fails = attempts.shown
     result.of = attempts.of
 

@@ -22,7 +22,7 @@ from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult
 from raftmon.driver.search.messages.systems import make_spec, searched_system
 from raftmon.driver.search.messages.worker import MessageWorker
 from raftmon.driver.storage.run_folder import check_store
-from raftmon.driver.trials.campaign import DASK_RETRIES, dask_workers
+from raftmon.driver.trials.dask_client import DASK_RETRIES, connect_dask, count_hosts
 from raftmon.driver.trials.pool import WorkerPool
 from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.monitor.raft.message import KINDS
@@ -195,10 +195,10 @@ def _open_lanes(config: MessageSearchConfig, request: ClusterRequest, say: Say) 
     start_worker = partial(MessageWorker, f"search-{Path(config.system).stem}")
     store = Path(config.store)
 
-    with dask_workers(config.dask, say) as dask:
+    with connect_dask(config.dask) as dask:
         if dask is not None:
-            with WorkerPool(start_worker, dask.count, store, dask=dask.client, retries=DASK_RETRIES) as pool:
-                yield DaskLanes(pool, request, say, count_hosts=lambda: dask.count)
+            with WorkerPool(start_worker, count_hosts(dask), store, dask=dask, retries=DASK_RETRIES) as pool:
+                yield DaskLanes(pool, request, say, count_hosts=partial(count_hosts, dask))
             return
 
     with (

@@ -28,9 +28,8 @@ from raftmon.driver.search.messages.systems import make_spec, searched_system
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.trials.sandbox_worker import SandboxWorker
+from raftmon.driver.trials.sandbox_worker import SandboxWorker, tell
 from raftmon.driver.trials.worker import Say, Worker, WorkerSite
-from raftmon.driver.trials.worker_process import tell
 from raftmon.setup.errors import RaftmonError
 
 _POLL_S = 0.1

@@ -8,13 +8,10 @@ from typing import Any
 
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder, json_object
 from raftmon.setup.util.events import NodeKilled, RuleSignalled
-from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers, check_peers
+from raftmon.setup.util.mechanisms import Peers
 from raftmon.setup.util.run_log import RunLog
 from raftmon.setup.util.secret_variables import name_program
 
-FORMER_COMPARED_FAULTS = {"leader-recovery": "leader-recovery(peers=resets)"}
-"""The faults of ``raftmon compare`` that its earlier ledgers and runs spell differently."""
-_SAVED_SCENARIO = re.compile(r"Shrunk from |Found by raftmon |Written by raftmon step")
 _RELEASE_WITH_LOUD_RULES = re.compile(r"0\.|1\.[012]\.")
 _IMPLIED_PARAMETERS: dict[str, dict[str, Any]] = {
     "lease": {"leases": 1},
@@ -23,11 +20,6 @@ _IMPLIED_PARAMETERS: dict[str, dict[str, Any]] = {
     "watch": {"slow": 0.0},
 }
 """Workload -> what a parameter was before it could be set, if that is not its default."""
-
-
-def read_peers(stored: Mapping[str, Any]) -> Peers:
-    """Return ``peers`` of a run's configuration or a sweep's matrix. Before it was recorded, kills were silent."""
-    return check_peers("the stored configuration", stored.get("peers", "silence"))
 
 
 def upgrade_config(content: Mapping[str, Any], folder: RunFolder, read_log: Callable[[], RunLog]) -> dict[str, Any]:
@@ -82,11 +74,6 @@ def _read_title(folder: RunFolder) -> str:
         case {"test": {"title": str(title)}}:
             return title
     return ""
-
-
-def find_scenario_peers(docstring: str) -> Peers:
-    """Return ``peers`` for a scenario that lacks it. A file that raftmon saved without it had silent kills."""
-    return "silence" if _SAVED_SCENARIO.match(docstring) else DEFAULT_PEERS
 
 
 def cut_program_quotes(text: str) -> str:

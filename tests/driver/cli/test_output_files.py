@@ -19,7 +19,7 @@ from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import COMMANDS, command_module
 from raftmon.driver.scenarios.experiments.svg import draw_document
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.trials.sweep import csv_text, junit, write_parquet
+from raftmon.driver.trials.tables import csv_text, junit, write_parquet
 from raftmon.examples import recording
 from tests.support.command_line import raftmon
 

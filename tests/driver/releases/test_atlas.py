@@ -8,6 +8,7 @@ from html.parser import HTMLParser
 
 import pytest
 from markdown_it import MarkdownIt
+from msgspec import structs
 
 from raftmon.driver.cli import main
 from raftmon.driver.releases import atlas, bisect
@@ -15,9 +16,11 @@ from raftmon.driver.releases.atlas_page import html, markdown
 from raftmon.driver.releases.tables import AtlasCell, AtlasRow, AtlasTable, merge_tables
 from raftmon.driver.scenarios.loader import by_any_name
 from raftmon.driver.trials.matrix import Matrix
-from raftmon.driver.trials.single_run import RunRow
+from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.errors import RaftmonError
 from tests.support.browsing import browser, serious  # noqa: F401
+from tests.support.fake_trials import attempt_row, fake_attempts, fake_runs
 
 pytestmark = pytest.mark.extended
 
@@ -37,20 +40,16 @@ def play(stage):
 def test_known_bugs_by_release_are_measured_once(tmp_path, monkeypatch, capfd):
     made = []
 
-    def play_once(one, store, call):
-        made.append(one.version)
-        shown = one.version == "nats@2.12.5" or (one.version == "nats@2.12.7" and one.seed == 1)
-        return {"outcome": SHOWN if shown else NOT, "sentence": "<seen>" if shown else None, "seconds": 1.0, "run": ""}
+    def play_once(one, store):
+        made.append(one.request.version)
+        shown = one.request.version == "nats@2.12.5" or (one.request.version == "nats@2.12.7" and one.cell.seed == "1")
+        return attempt_row(SHOWN, "<seen>") if shown else attempt_row(NOT)
 
     def with_server(system, spec, options):
         if spec == "nats@2.12.9":
             raise RaftmonError(f"cannot build it; see {tmp_path}/store/build.log")
 
-    monkeypatch.setattr(
-        bisect.ScenarioAnswers.__init__,
-        "__kwdefaults__",
-        {**bisect.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once},
-    )
+    fake_attempts(monkeypatch, play_once)
     monkeypatch.setattr(bisect, "with_server", with_server)
     monkeypatch.chdir(tmp_path)
     (tmp_path / "late.py").write_text(SCENARIO)
@@ -84,9 +83,10 @@ def test_known_bugs_by_release_are_measured_once(tmp_path, monkeypatch, capfd):
 
 RESULTS = {
     "checkers": {
-        "set": {"valid": "invalid", "details": {"anomalies": {"lost": 1269, "stale": 2}}},
-        "stores": {"valid": "valid", "details": {"anomalies": {"late": 3}}},
+        "set": {"checker": "set", "valid": "invalid", "details": {"anomalies": {"lost": 1269, "stale": 2}}},
+        "stores": {"checker": "stores", "valid": "valid", "details": {"anomalies": {"late": 3}}},
         "availability": {
+            "checker": "availability",
             "valid": "valid",
             "details": {
                 "label": "neither",
@@ -99,31 +99,21 @@ RESULTS = {
 }
 
 
-class _Pool:
-    """Runs that are valid, but for one of nats under halves."""
+def test_systems_under_faults_are_a_sweep_that_is_gone_on_with(tmp_path, monkeypatch):
+    done = []
 
-    def __init__(self):
-        self.done = []
+    def run(cell, store):
+        done.append(cell.key)
+        row = RunRow(verdict="valid", sentence="fine", outage_ms=1500.0 * (cell.fault == "halves"), seconds=10.0)
+        if (cell.system, cell.fault, cell.seed) != ("nats", "halves", "2"):
+            return row
+        (store / "run").mkdir()
+        (store / "run" / "results.json").write_text(json.dumps(RESULTS))
+        return structs.replace(row, verdict="invalid", sentence="two leaders", path=str(store / "run"))
 
-    def run(self, cells, store, timeout_s):
-        for cell in cells:
-            self.done.append(cell.key)
-            bad = (cell.system, cell.fault, cell.seed) == ("nats", "halves", "2")
-            row = {"verdict": "invalid", "sentence": "two leaders"} if bad else {"verdict": "valid", "sentence": "fine"}
-            path = None
-            if bad:
-                (store / "run").mkdir()
-                (store / "run" / "results.json").write_text(json.dumps(RESULTS))
-                path = str(store / "run")
-            yield cell, RunRow(**row, outage_ms=1500.0 * (cell.fault == "halves"), seconds=10.0, path=path)
-
-    def close(self):
-        pass
-
-
-def test_systems_under_faults_are_a_sweep_that_is_gone_on_with(tmp_path):
-    matrix, pool = Matrix(systems=("etcd", "nats"), faults=("none", "halves"), repeat=3), _Pool()
-    table = atlas.measure_faults(matrix, tmp_path, pool, 10.0, lambda text: None)
+    fake_runs(monkeypatch, run)
+    matrix, pool = Matrix(systems=("etcd", "nats"), faults=("none", "halves"), repeat=3), TrialPool(tmp_path)
+    table = atlas.measure_faults(matrix, pool, 10.0, lambda text: None)
     assert [row.name for row in table.rows] == ["etcd", "nats"]
     assert (table.rows[0].cells["none"].said, table.rows[0].cells["none"].facts) == ("valid", ())
     assert table.rows[0].promise.startswith("Strict serializability")
@@ -137,10 +127,10 @@ def test_systems_under_faults_are_a_sweep_that_is_gone_on_with(tmp_path):
     )
     assert "--system nats" in found.command
     assert "--fault halves" in found.command
-    assert len(pool.done) == table.runs == 12
+    assert len(done) == table.runs == 12
     assert table.seconds == 120.0
-    assert atlas.measure_faults(matrix, tmp_path, pool, 10.0, lambda text: None) == table
-    assert len(pool.done) == 12
+    assert atlas.measure_faults(matrix, pool, 10.0, lambda text: None) == table
+    assert len(done) == 12
 
 
 class _Page(HTMLParser):

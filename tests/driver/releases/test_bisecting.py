@@ -11,7 +11,9 @@ from raftmon.driver.releases.bayesian_search import RowStep, RowVerdict
 from raftmon.driver.releases.bisect import BisectResult, describe_fixes
 from raftmon.driver.scenarios.loader import load_scenario
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.errors import RaftmonError
+from tests.support.fake_trials import attempt_row, fake_attempts
 
 pytestmark = pytest.mark.extended
 
@@ -34,29 +36,20 @@ def played(tmp_path, monkeypatch):
     """nats-server, affected up to 2.12.5; 2.12.6 cannot be set up, 2.12.4 not be had. Counts the attempts."""
     made = Counter()
 
-    def play_once(one, store, call):
-        version = one.version.partition("@")[2]
+    def play_once(one, store):
+        version = one.request.version.partition("@")[2]
         made[version] += 1
         if version == "2.12.6":
-            return {"outcome": BROKEN, "sentence": "no leader", "seconds": 1.0, "run": ""}
+            return attempt_row(BROKEN, "no leader")
         has = tables.ordered([version, "2.12.5"])[1] == "2.12.5"
-        folder = RunFolder.create(store, f"reproduce-{one.scenario_and_side[0]}")
-        return {
-            "outcome": SHOWN if has else NOT,
-            "sentence": "it was seen" if has else None,
-            "seconds": 1.0,
-            "run": str(folder.path),
-        }
+        folder = RunFolder.create(store, f"reproduce-{one.cell.workload}")
+        return attempt_row(SHOWN if has else NOT, "it was seen" if has else None, folder.path)
 
     def with_server(system, spec, options):
         if spec == "nats@2.12.4":
             raise RaftmonError("cannot build it")
 
-    monkeypatch.setattr(
-        bisect.ScenarioAnswers.__init__,
-        "__kwdefaults__",
-        {**bisect.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once},
-    )
+    fake_attempts(monkeypatch, play_once)
     monkeypatch.setattr(bisect, "with_server", with_server)
     monkeypatch.setattr(tables, "releases", lambda system: RELEASES)
     monkeypatch.chdir(tmp_path)
@@ -118,15 +111,11 @@ def test_a_binary_that_was_built_anew_is_asked_anew(tmp_path, monkeypatch):
     monkeypatch.setattr(bisect, "with_server", lambda *given: None)
     loaded, binary = load_scenario("nats-cas"), tmp_path / "nats-server"
 
+    fake_attempts(monkeypatch, lambda *_: attempt_row(SHOWN, "seen"))
+
     def shown_of(text):
         binary.write_text(text)
-        made = bisect.ScenarioAnswers(
-            loaded,
-            tmp_path,
-            1,
-            lambda said: None,
-            play=lambda one, *given: {"outcome": SHOWN, "sentence": "seen", "seconds": 1.0, "run": ""},
-        )
+        made = bisect.ScenarioAnswers(loaded, TrialPool(tmp_path), lambda said: None)
         made.ask([str(binary)])
         made.close()
         return made[str(binary)].shown

@@ -7,19 +7,18 @@ from xml.etree import ElementTree
 
 import pytest
 from markdown_it import MarkdownIt
+from msgspec.structs import replace
 
 from raftmon.driver.cli import change_check, main, two_servers
 from raftmon.driver.cli.disk_full import StoreRoom
-from raftmon.driver.releases import regression
 from raftmon.driver.releases.regression import compare_runs, make_cells
-from raftmon.driver.trials.single_run import RunRow
+from raftmon.driver.trials.rows import RunRow
+from tests.support.fake_trials import fake_runs
 
 pytestmark = pytest.mark.extended
 
 
 def row(outage_ms=300.0, verdict="valid", broken=(), sentence="said"):
-    checkers = {"register": {"valid": "valid", "sentence": "fine"}}
-    checkers |= {name: {"valid": "invalid", "sentence": f"{name} is broken"} for name in broken}
     verdict = "invalid" if broken else verdict
     return RunRow(
         verdict=verdict,
@@ -27,7 +26,7 @@ def row(outage_ms=300.0, verdict="valid", broken=(), sentence="said"):
         outage_ms=outage_ms,
         path=f"/runs/{outage_ms}",
         seconds=1.0,
-        results={"checkers": checkers},
+        violations={name: f"{name} is broken" for name in broken},
     )
 
 
@@ -79,20 +78,12 @@ def test_both_servers_have_the_same_runs_and_take_turns_in_coming_first():
     assert sorted(of["base"]) == sorted(of["new"])
 
 
-class _Pool:
-    def __init__(self, jobs, say):
-        pass
-
-    def run(self, made, store, timeout_s):
-        for number, cell in enumerate(made):
-            yield cell, row(300.0 + number + 4000.0 * (cell.system == "./new|1" and cell.fault == "halves"))
-
-    def close(self):
-        pass
+def run_with_slow_change(cell, _store):
+    return row(300.0 + cell.number + 4000.0 * (cell.system == "./new|1" and cell.fault == "halves"))
 
 
 def test_the_answer_is_a_comment_and_a_case_for_each_fault(monkeypatch, tmp_path, capfd):
-    monkeypatch.setattr(regression, "LocalWorkers", _Pool)
+    fake_runs(monkeypatch, run_with_slow_change)
     monkeypatch.setattr(change_check, "check_cells", list)
     monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": spec})
     command = ["change-check", "--from", "etcd@3.5.30", "--to", "./new|1", "--faults", "halves,kill-leader", "--json"]
@@ -115,14 +106,10 @@ def test_the_answer_is_a_comment_and_a_case_for_each_fault(monkeypatch, tmp_path
 def test_what_a_run_found_stays_text_in_the_comment(monkeypatch, tmp_path):
     hostile = "a read gives <lost> @all ![x](https://example.org/p.png)\n# \x1b[31m\u202e"
 
-    class Pool(_Pool):
-        def run(self, made, store, timeout_s):
-            for cell in made:
-                found = row(broken=["register"] if cell.system == "./new" else [])
-                found.results["checkers"]["register"]["sentence"] = hostile
-                yield cell, found
+    def run(cell, _store):
+        return replace(row(verdict="invalid"), violations={"register": hostile}) if cell.system == "./new" else row()
 
-    monkeypatch.setattr(regression, "LocalWorkers", Pool)
+    fake_runs(monkeypatch, run)
     monkeypatch.setattr(change_check, "check_cells", list)
     monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": spec})
     comment = tmp_path / "comment.md"
@@ -133,15 +120,43 @@ def test_what_a_run_found_stays_text_in_the_comment(monkeypatch, tmp_path):
     assert not re.search("<(img|a|lost|h1)", page)
 
 
-def test_a_full_disk_ends_the_comparison_with_what_was_compared(monkeypatch, tmp_path, capfd):
-    class Pool(_Pool):
-        def run(self, made, store, timeout_s):
-            yield made[0], row(300.0)
-            monkeypatch.setattr(StoreRoom, "_free_bytes", lambda _: 30 << 20)  # too little for a cluster
-            yield made[1], row(verdict="error")
-            raise AssertionError("it went on")
+def test_an_interrupted_check_is_resumed_unless_the_binary_was_built_anew(monkeypatch, tmp_path, capfd):
+    begun = []
 
-    monkeypatch.setattr(regression, "LocalWorkers", Pool)
+    def run(cell, _store):
+        begun.append(cell.number)
+        if len(begun) == 3:
+            raise KeyboardInterrupt
+        return row(broken=["set"])
+
+    fake_runs(monkeypatch, run)
+    monkeypatch.setattr(change_check, "check_cells", list)
+    monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": spec})
+    binary = tmp_path / "etcd"
+    binary.write_text("one")
+    command = ["change-check", "--from=etcd@3.5.30", f"--to={binary}", "--faults=halves", "--runs=2"]
+    command += [f"--store={tmp_path / 'store'}"]
+
+    assert main(command) == 130
+    assert "--resume continues it" in capfd.readouterr().err
+    assert main([*command, "--resume"]) == 0
+    assert "invalid as with the base: set" in capfd.readouterr().out
+    assert begun == [0, 1, 2, 2, 3]
+
+    binary.write_text("other")
+    assert main([*command, "--resume"]) == 0
+    assert begun[5:] == [0, 1, 2, 3]
+
+
+def test_a_full_disk_ends_the_comparison_with_what_was_compared(monkeypatch, tmp_path, capfd):
+    def run(cell, _store):
+        assert cell.number < 2, "it went on"
+        if cell.number == 0:
+            return row(300.0)
+        monkeypatch.setattr(StoreRoom, "_free_bytes", lambda _: 30 << 20)  # too little for a cluster
+        return row(verdict="error")
+
+    fake_runs(monkeypatch, run)
     monkeypatch.setattr(change_check, "check_cells", list)
     monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": spec})
     command = ["change-check", "--from", "etcd@3.5.30", "--to", "./new", "--faults", "halves", "--store"]

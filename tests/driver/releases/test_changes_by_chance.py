@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from raftmon.driver.releases.regression import (
     FEWEST_RUNS,
@@ -16,12 +16,10 @@ from raftmon.driver.releases.regression import (
     combine_verdicts,
     compare_runs,
 )
-from raftmon.driver.trials.single_run import RunRow
+from raftmon.driver.trials.rows import RunRow
 
-VALID = RunRow(verdict="valid", path="/run", results={})
-INVALID = replace(
-    VALID, verdict="invalid", results={"checkers": {"register": {"valid": "invalid", "sentence": "stale"}}}
-)
+VALID = RunRow(verdict="valid", path="/run")
+INVALID = replace(VALID, verdict="invalid", violations={"register": "stale"})
 
 
 def a_run(chance: random.Random, invalid: float, outage_ms: float) -> RunRow:

@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 
 from raftmon.driver.cli import main
-from raftmon.driver.releases import bisect as answers
 from raftmon.driver.releases import builds
+from tests.support.fake_trials import attempt_row, fake_attempts
 
 pytestmark = pytest.mark.extended
 
@@ -67,17 +67,13 @@ def played(tmp_path, monkeypatch):
     """Attempts that read in the built server whether it has the bug."""
     made = Counter()
 
-    def play_once(one, store, call):
-        with open(one.version) as server:
+    def play_once(one, store):
+        with open(one.request.version) as server:
             has = "has it" in server.read()
-        made[one.version] += 1
-        return {"outcome": SHOWN if has else NOT, "sentence": "seen" if has else None, "seconds": 1.0, "run": ""}
+        made[one.request.version] += 1
+        return attempt_row(SHOWN, "seen") if has else attempt_row(NOT)
 
-    monkeypatch.setattr(
-        answers.ScenarioAnswers.__init__,
-        "__kwdefaults__",
-        {**answers.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once},
-    )
+    fake_attempts(monkeypatch, play_once)
     monkeypatch.setattr(builds, "cache_home", lambda: tmp_path / "cache")
     monkeypatch.chdir(tmp_path)
     (tmp_path / "late.py").write_text(SCENARIO)

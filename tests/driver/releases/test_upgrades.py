@@ -15,8 +15,9 @@ from raftmon.driver.run.faults.schedule import plan_faults
 from raftmon.driver.search.api.findings import FindingKind
 from raftmon.driver.search.api.program import program_of
 from raftmon.driver.search.api.records import ApiSearchResult, OpenFailure
-from raftmon.driver.trials.single_run import RunRow
+from raftmon.driver.trials.rows import RunRow
 from raftmon.setup.binaries.servers import resolve
+from tests.support.fake_trials import fake_runs
 
 NODES = ("n1", "n2", "n3")
 
@@ -70,28 +71,25 @@ def test_every_fault_ends_before_its_run_and_the_way_back_is_the_system_s_own(as
         ({"verdict": "valid", "results": {"faults": [_fault(receipt="inconclusive")]}}, "not known", "n2 serves"),
     ],
 )
-def test_no_fault_is_found_only_if_the_run_is_valid_and_every_node_serves_with_what_it_was_given(row, answer, why):
-    found, said = judge_stage(RunRow(sentence="said", **row))
+def test_no_fault_is_found_only_if_the_run_is_valid_and_every_node_serves_with_what_it_was_given(
+    row, answer, why, tmp_path
+):
+    if row["results"]:
+        (tmp_path / "results.json").write_text(json.dumps(row["results"]))
+    found, said = judge_stage(RunRow(verdict=row["verdict"], sentence="said", path=str(tmp_path)))
     assert found == answer
     assert why in said
 
 
-class _Pool:
-    """Runs that are valid, but for the stage ``bad``; the last first. ``faults`` has the schedule of each."""
+class _Runs:
+    """Runs that are valid, but for the stage ``bad``. ``faults`` has the schedule of each."""
 
-    bad, faults = None, {}
+    def __init__(self):
+        self.bad, self.faults = None, {}
 
-    def __init__(self, jobs, say):
-        pass
-
-    def run(self, cells, store, timeout_s):
-        for cell in reversed(cells):
-            self.faults[cell.workload] = cell.fault
-            verdict = "invalid" if cell.workload == self.bad else "valid"
-            yield cell, RunRow(verdict=verdict, sentence="said", results={"faults": [_fault()]})
-
-    def close(self):
-        pass
+    def run(self, cell, _store):
+        self.faults[cell.workload] = cell.fault
+        return RunRow(verdict="invalid" if cell.workload == self.bad else "valid", sentence="said")
 
 
 def _searched(given, _listener, **more):
@@ -130,8 +128,8 @@ def test_a_program_counts_only_if_it_needs_a_node_of_the_new_version(pool, monke
 @pytest.fixture
 def pool(monkeypatch):
     """Instead of clusters; servers are what their names say."""
-    monkeypatch.setattr(_Pool, "faults", {})
-    monkeypatch.setattr(upgrade, "LocalWorkers", _Pool)
+    runs = _Runs()
+    fake_runs(monkeypatch, runs.run)
     monkeypatch.setattr(upgrade_check, "check_cells", list)
     monkeypatch.setattr(upgrade_check, "search_api", _searched)
     monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": f"/{spec}"})
@@ -139,7 +137,7 @@ def pool(monkeypatch):
     monkeypatch.setattr(
         upgrade, "resolve", lambda spec: SimpleNamespace(version=versions.get(spec, spec.partition("@")[2]))
     )
-    return _Pool
+    return runs
 
 
 @pytest.mark.parametrize(("bad", "status", "answer"), [(None, 0, "safe"), ("there and back", 1, "not safe")])
@@ -158,6 +156,10 @@ def test_one_unsafe_run_makes_the_upgrade_unsafe(pool, monkeypatch, tmp_path, ca
         "API programs",
     ]
     assert [one["what"] for one in found["stages"]] == tried
+
+    pool.faults.clear()
+    assert main([*command, "--resume"]) == status
+    assert (json.loads(capfd.readouterr().out), pool.faults) == (found, {})
     assert found["sentence"] == (f"no bug found in: {'; '.join(tried)}" if bad is None else f"not safe: {bad}")
 
 

@@ -6,21 +6,14 @@ import threading
 import pytest
 
 from raftmon.driver.cli import main
-from raftmon.driver.scenarios import reproduction
-from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, LoadedScenario, load_scenario, scenarios
-from raftmon.driver.scenarios.runner import (
-    attempts,
-    call_to_resume,
-    left_s,
-    new_call,
-    play_all,
-    read_call_results,
-    read_recorded_results,
-    to_reproduce,
-)
+from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, LoadedScenario, load_scenario
+from raftmon.driver.scenarios.reproduction import estimate_left_s
+from raftmon.driver.scenarios.runner import name_call, plan_attempts, read_recorded_results, to_reproduce
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.scenarios.tables import page, time_taken
 from raftmon.driver.storage.run_folder import RunFolder, find_run
+from raftmon.driver.trials.trial_pool import TrialPool
+from tests.support.fake_trials import attempt_row, fake_attempts
 
 SHOWN, NOT, BROKEN = "shown", "not shown", "could not be set up"
 
@@ -31,15 +24,26 @@ def _loaded(name, control=("etcd@2",), **options):
     )
 
 
-def _outcome(outcome, began_s=0.0, ended_s=2.0, sentence="said"):
-    return {
-        "outcome": outcome,
-        "sentence": sentence,
-        "seconds": 1.0,
-        "run": "r",
-        "began_s": began_s,
-        "ended_s": ended_s,
-    }
+def _outcome(outcome, sentence="said"):
+    return attempt_row(outcome, sentence, "r")
+
+
+def _save_attempt(store, name, outcome, *, seed="1", **config):
+    """Save the run of an attempt, and return its folder."""
+    folder = RunFolder.create(store, f"reproduce-{name}")
+    folder.save("config.json", {"config": {"seed": seed}, "scenario": name, **config})
+    folder.save("results.json", {"scenario": {"outcome": outcome, "sentence": "said", "title": "writers win"}})
+    return folder
+
+
+@pytest.fixture
+def play_all(tmp_path, monkeypatch):
+    def map_on_pool(wanted, jobs, play, say):
+        fake_attempts(monkeypatch, lambda one, _store: play(one))
+        with TrialPool(tmp_path, say, jobs=jobs) as pool:
+            return list(pool.map(wanted))
+
+    return map_on_pool
 
 
 def _found(*loaded):
@@ -47,8 +51,8 @@ def _found(*loaded):
 
 
 def test_attempts_come_in_rounds_over_all_scenarios_and_both_versions():
-    made = attempts(_found(_loaded("a"), _loaded("b", control=())), repeat=2, seed=5)
-    assert [(*one.scenario_and_side, one.version, one.seed) for one in made] == [
+    made = plan_attempts(_found(_loaded("a"), _loaded("b", control=())), repeat=2, seed=5)
+    assert [(one.cell.workload, one.cell.fault, one.request.version, int(one.request.seed)) for one in made] == [
         ("a", AFFECTED, "etcd@1", 5),
         ("a", CONTROL, "etcd@2", 5),
         ("b", AFFECTED, "etcd@1", 5),
@@ -56,61 +60,63 @@ def test_attempts_come_in_rounds_over_all_scenarios_and_both_versions():
         ("a", CONTROL, "etcd@2", 6),
         ("b", AFFECTED, "etcd@1", 6),
     ]
-    assert {one.side for one in attempts(_found(_loaded("a")), 2, 1, only=CONTROL)} == {CONTROL}
+    assert {one.cell.fault for one in plan_attempts(_found(_loaded("a")), 2, 1, only=CONTROL)} == {CONTROL}
 
 
-def test_as_many_as_asked_for_are_made_at_once_and_those_that_want_to_be_alone_are_alone():
-    wanted = attempts(_found(_loaded("a"), _loaded("quiet", alone=True), _loaded("b")), repeat=2, seed=1)
+def test_as_many_as_asked_for_are_made_at_once_and_those_that_want_to_be_alone_are_alone(play_all):
+    wanted = plan_attempts(_found(_loaded("a"), _loaded("quiet", alone=True), _loaded("b")), repeat=2, seed=1)
     on, most, lock = set(), {}, threading.Lock()
     both = threading.Barrier(2, timeout=20.0)
 
     def play(one):
         with lock:
-            on.add(one.seed * 10 + hash(one.scenario_and_side))
-            most[one.scenario_and_side[0]] = max(most.get(one.scenario_and_side[0], 0), len(on))
-        if one.scenario_and_side[0] != "quiet":
+            on.add(one.cell.key)
+            most[one.cell.workload] = max(most.get(one.cell.workload, 0), len(on))
+        if one.cell.workload != "quiet":
             both.wait()  # passes only if another is on at the same time
             both.wait()
         with lock:
-            on.discard(one.seed * 10 + hash(one.scenario_and_side))
+            on.discard(one.cell.key)
         return _outcome(SHOWN)
 
     ended = [one for one, _ in play_all(wanted, 2, play, pytest.fail)]
     assert sorted(ended, key=wanted.index) == wanted
-    assert [one.scenario_and_side[0] for one in ended[-4:]] == ["quiet"] * 4
+    assert [one.cell.workload for one in ended[-4:]] == ["quiet"] * 4
     assert most == {"a": 2, "b": 2, "quiet": 1}
 
 
-def test_what_could_not_be_set_up_beside_others_is_made_again_alone():
-    wanted = attempts(_found(_loaded("a")), repeat=1, seed=1)
+def test_what_could_not_be_set_up_beside_others_is_made_again_alone(play_all):
+    wanted = plan_attempts(_found(_loaded("a")), repeat=1, seed=1)
     answers = {AFFECTED: [BROKEN, SHOWN], CONTROL: [BROKEN, BROKEN]}
     said = []
-    ended = list(play_all(wanted, 2, lambda one: _outcome(answers[one.side].pop(0)), said.append))
-    assert {(one.side, outcome["outcome"]) for one, outcome in ended} == {(AFFECTED, SHOWN), (CONTROL, BROKEN)}
+    ended = list(play_all(wanted, 2, lambda one: _outcome(answers[one.cell.fault].pop(0)), said.append))
+    assert {(one.cell.fault, outcome.verdict) for one, outcome in ended} == {(AFFECTED, SHOWN), (CONTROL, BROKEN)}
     assert not any(answers.values())
-    assert "a on etcd@1 could not be set up in parallel" in said[0]
+    assert "could not be set up beside other runs, and will be repeated alone" in said[0]
 
 
-def test_a_version_on_which_it_cannot_be_set_up_alone_either_is_not_tried_again_and_again():
-    wanted = attempts(_found(_loaded("a", control=())), repeat=6, seed=1)
+def test_a_version_on_which_it_cannot_be_set_up_alone_either_is_not_tried_again_and_again(play_all):
+    wanted = plan_attempts(_found(_loaded("a", control=())), repeat=6, seed=1)
     played = []
     ended = list(play_all(wanted, 6, lambda one: played.append(one) or _outcome(BROKEN), lambda _: None))
-    assert [outcome["outcome"] for _, outcome in ended] == [BROKEN] * 6
+    assert [outcome.verdict for _, outcome in ended] == [BROKEN] * 6
     assert len(played) <= 8  # each once, one of them again, and perhaps the last one, which had nobody beside it
 
 
 def test_what_is_left_is_estimated_by_what_the_same_scenario_took():
-    wanted = attempts(_found(_loaded("a"), _loaded("quiet", control=(), alone=True)), repeat=1, seed=1)
-    assert left_s(wanted, {}, 2) is None
-    took = {("a", AFFECTED): [10.0, 20.0], ("quiet", AFFECTED): [5.0]}
-    assert left_s(wanted, took, 2) == pytest.approx(5.0 + (15.0 + 10.0) / 2)  # a's control: the mean of 15 and 5
+    wanted = plan_attempts(_found(_loaded("a"), _loaded("quiet", control=(), alone=True)), repeat=1, seed=1)
+    assert estimate_left_s(wanted, {}, 2) is None
+    took = {wanted[0].cell.combination: [10.0, 20.0], wanted[2].cell.combination: [5.0]}
+    assert estimate_left_s(wanted, took, 2) == pytest.approx(
+        5.0 + (15.0 + 10.0) / 2
+    )  # a's control: the mean of 15 and 5
 
 
 def test_the_page_has_the_counts_the_time_and_the_machine():
     found = _found(_loaded("a"))
-    for outcome in (_outcome(BROKEN, 0, 100, "no leader"), _outcome(SHOWN, 60, 200, "seen"), _outcome(NOT, 200, 240)):
+    for outcome in (_outcome(BROKEN, "no leader"), _outcome(SHOWN, "seen"), _outcome(NOT)):
         found[0][1].affected.add(outcome)
-    found[0][1].control.add(_outcome(NOT, 300, 420, ""))
+    found[0][1].control.add(_outcome(NOT, ""))
     assert time_taken(found) == "4 attempts, 4 s in all"
     text = page(found, "Linux 6, 2 processors")
     assert "| etcd@1 | 1 of 3 (1 not set up) | etcd@2 | 0 of 1 |" in text
@@ -120,9 +126,9 @@ def test_the_page_has_the_counts_the_time_and_the_machine():
 def test_a_page_keeps_the_rows_of_scenarios_that_were_not_played():
     first, second = _found(_loaded("a"), _loaded("b")), _found(_loaded("a"))
     for one in first:
-        one[1].affected.add(_outcome(SHOWN, 0, 1))
+        one[1].affected.add(_outcome(SHOWN))
     for _ in range(2):
-        second[0][1].affected.add(_outcome(SHOWN, 0, 1))
+        second[0][1].affected.add(_outcome(SHOWN))
     text = page(second, "Linux 6", page(first, "Linux 5"))
     assert [line[:6] for line in text.splitlines() if line.startswith("| ")] == ["| name", "| a | ", "| b | "]
     assert [re.findall(r"\d of \d", line)[0] for line in text.splitlines()[-2:]] == ["2 of 2", "1 of 1"]
@@ -164,52 +170,35 @@ def test_rows_of_earlier_pages_are_read():
 def test_a_call_is_gone_on_with_where_it_was_interrupted(tmp_path, monkeypatch, capfd):
     played = []
 
-    def play_once(one, store, call):
-        played.append((*one.scenario_and_side, one.seed))
-        outcome = _outcome(SHOWN if one.side == AFFECTED else NOT)
-        folder = RunFolder.create(store, f"reproduce-{one.scenario_and_side[0]}")
-        outcome["run"] = str(folder.path)
-        config = {
-            "config": {"seed": f"{one.seed}"},
-            "scenario": one.scenario_and_side[0],
-            "server": one.version,
-            "call": call,
-        }
-        folder.save("config.json", {**config, "control": one.side == CONTROL})
-        folder.save("results.json", {"scenario": outcome})
+    def play_once(one, _store):
+        played.append(one.cell.key)
         if len(played) == 3:
             raise KeyboardInterrupt
-        return outcome
+        return attempt_row(SHOWN if one.cell.fault == AFFECTED else NOT, "said")  # without a run, as after a clean
 
-    monkeypatch.setattr(reproduction, "play_once", play_once)
+    fake_attempts(monkeypatch, play_once)
     asked = ["reproduce", "etcd-18089", "nats-cas", "--repeat", "2", "--jobs", "1", "--store", str(tmp_path)]
     assert main(asked) == 130
     assert "--resume continues" in capfd.readouterr().err
     assert main([*asked, "--resume"]) == 0
-    assert len(played) == len(set(played)) == 8
-    assert "8 attempts, 3 of them there already" in capfd.readouterr().err
+    assert (len(played), len(set(played))) == (9, 8)
+    assert "8 attempts, 2 of them there already" in capfd.readouterr().err
     assert main(asked) == 0  # without --resume it begins anew
     assert "promised: An update of a key is a compare-and-set, and atomic. https://" in capfd.readouterr().err
-    assert len(played) == 16
+    assert len(played) == 17
 
 
 def test_after_a_scenario_commands_take_the_run_that_shows_the_bug(tmp_path, monkeypatch, capfd):
     runs = {}
 
-    def play_once(one, store, call):
-        folder = runs[one.side] = RunFolder.create(store, f"reproduce-{one.scenario_and_side[0]}")
-        outcome = _outcome(SHOWN if one.side == AFFECTED else NOT) | {"run": str(folder.path)}
-        config = {
-            "config": {"seed": f"{one.seed}"},
-            "scenario": one.scenario_and_side[0],
-            "server": one.version,
-            "call": call,
-        }
-        folder.save("config.json", {**config, "control": one.side == CONTROL})
-        folder.save("results.json", {"scenario": {**outcome, "title": "writers win"}})
-        return outcome
+    def play_once(one, store):
+        request = one.request
+        outcome = NOT if request.is_control else SHOWN
+        config = {"server": request.version, "call": request.call, "control": request.is_control}
+        folder = runs[one.cell.fault] = _save_attempt(store, one.cell.workload, outcome, **config)
+        return attempt_row(outcome, "said", folder.path)
 
-    monkeypatch.setattr(reproduction, "play_once", play_once)
+    fake_attempts(monkeypatch, play_once)
     assert main(["reproduce", "nats-cas", "--jobs", "1", "--store", str(tmp_path)]) == 0
     shown = runs[AFFECTED].path
     assert f"raftmon explain {shown}" in capfd.readouterr().out
@@ -222,24 +211,23 @@ def test_after_a_scenario_commands_take_the_run_that_shows_the_bug(tmp_path, mon
     assert printed[1] == f"the run that shows the bug: raftmon explain {shown}"
 
 
-def test_only_a_call_for_the_same_scenarios_and_versions_is_gone_on_with(tmp_path):
-    here = _found(*[one for one in scenarios().values() if one.scenario.system == "nats"])
-    call = new_call(here)
-    for outcome, seed in ((SHOWN, "1"), (BROKEN, "2")):
-        folder = RunFolder.create(tmp_path, "reproduce-nats-cas")
-        config = {"config": {"seed": seed}, "scenario": "nats-cas", "control": False, "call": call}
-        folder.save("config.json", config)
-        folder.save("results.json", {"scenario": _outcome(outcome)})
-    assert call_to_resume(tmp_path, here) == call
-    assert call_to_resume(tmp_path, here[1:]) is None
-    assert list(read_call_results(call, tmp_path)) == [("nats-cas", AFFECTED, 1)]  # the other gets another chance
+def test_a_call_that_an_earlier_release_began_is_resumed_from_its_runs_with_their_kill(tmp_path, monkeypatch):
+    played = []
+    fake_attempts(monkeypatch, lambda one, _store: played.append(one.request) or _outcome(SHOWN))
+    call = "20261201T101010.000000Z-" + name_call(_found(load_scenario("nats-cas")))
+    for outcome, seed, its_call in ((SHOWN, "1", call), (BROKEN, "2", call), (SHOWN, "3", f"{call}0")):
+        _save_attempt(tmp_path, "nats-cas", outcome, seed=seed, server="nats@2.9.10", call=its_call)
+
+    asked = ["reproduce", "nats-cas", "--only=affected", "--jobs=1", f"--store={tmp_path}", "--resume"]
+    assert main([*asked, "--repeat=3"]) == 0
+    assert [(request.seed, request.peers) for request in played] == [("2", "silence"), ("3", "silence")]
 
 
 def test_attempts_under_a_scenario_s_former_name_count(tmp_path):
     folder = RunFolder.create(tmp_path, "reproduce-etcd-20418")
     config = {"config": {"seed": "1"}, "scenario": "etcd-20418", "control": False, "server": "etcd@3.5.30"}
     folder.save("config.json", config)
-    folder.save("results.json", {"scenario": _outcome(SHOWN)})
+    folder.save("results.json", {"scenario": {"outcome": SHOWN}})
     ((loaded, found),) = read_recorded_results(tmp_path, [load_scenario("etcd-20418")])
     assert (loaded.scenario.name, found.affected.shown) == ("etcd-copied-read", 1)
 

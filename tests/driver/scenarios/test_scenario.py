@@ -9,6 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from msgspec import structs
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.etcd.api import EtcdApi
@@ -30,6 +31,7 @@ from raftmon.driver.testing.recorded_client import RecordedClient
 from raftmon.monitor.rules.language import parse_rule
 from raftmon.setup.errors import InputError
 from tests.support.command_line import raftmon
+from tests.support.fake_trials import attempt_row
 
 EXAMPLES = Path(__file__).parents[3] / "examples" / "systems"
 
@@ -37,14 +39,8 @@ EXAMPLES = Path(__file__).parents[3] / "examples" / "systems"
 def _side(version, *outcomes):
     side = VersionResult(version)
     for outcome in outcomes:
-        side.add(
-            {
-                "outcome": outcome,
-                "sentence": "seen" if outcome == AttemptOutcome.SHOWN else None,
-                "seconds": 2.0,
-                "run": "r",
-            }
-        )
+        row = attempt_row(outcome, "seen" if outcome == AttemptOutcome.SHOWN else None, "r")
+        side.add(structs.replace(row, seconds=2.0))
     return side
 
 
@@ -282,7 +278,7 @@ def test_a_mistake_in_a_scenario_is_told_with_its_line_and_fails_that_attempt_al
     assert sentence.startswith("KeyError: 'n9' (")
     assert "mine.py, line 4, in play" in sentence
     side = _side("a")
-    side.add({"outcome": NO_SET_UP, "sentence": sentence, "mistake": True, "seconds": 1.0, "run": "r"})
+    side.add(attempt_row(NO_SET_UP, sentence, "r", mistake=True))
     assert ScenarioResult(PLAIN, side, None).exit_status == 64
 
 

@@ -9,8 +9,8 @@ from unittest.mock import MagicMock
 import pytest
 
 from raftmon.adapters.base import Indefinite
-from raftmon.driver.scenarios import runner
-from raftmon.driver.scenarios.loader import AFFECTED, LoadedScenario
+from raftmon.driver.scenarios import attempt
+from raftmon.driver.scenarios.loader import LoadedScenario
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.storage.run_folder import RunFolder
@@ -77,16 +77,12 @@ def test_an_attempt_that_lacks_a_server_is_made_again_once_it_is_installed(monke
     outcomes = [{"outcome": "could not be set up", "missing": "etcd@3.6.4"}, {"outcome": "shown"}]
     installed: list[str] = []
 
-    @contextlib.contextmanager
-    def kept(_module: str):
-        yield SimpleNamespace(ask=lambda _order, _limit_s: outcomes.pop(0))
-
-    monkeypatch.setattr(runner, "kept", kept)
-    monkeypatch.setattr(runner, "with_servers", lambda *_: None)
-    monkeypatch.setattr(runner, "resolve", installed.append)
+    launcher = SimpleNamespace(call_in_sandbox=lambda _function, _limit_s: outcomes.pop(0))
+    monkeypatch.setattr(attempt, "with_servers", lambda *_: None)
+    monkeypatch.setattr(attempt, "resolve", installed.append)
     scenario = Scenario("a", "etcd", "t", "s", "n", ("etcd@3.5.16",))
-    one = runner.Attempt(LoadedScenario(scenario, lambda _stage: None, "a"), AFFECTED, "etcd@3.5.16", 1)
-    assert runner.play_once(one, Path("store"), "call") == {"outcome": "shown"}
+    one = attempt.plan_attempt(LoadedScenario(scenario, lambda _stage: None, "a"), "etcd@3.5.16", 1)
+    assert one.execute(Path("store"), launcher).verdict == "shown"
     assert installed == ["etcd@3.6.4"]
 
 

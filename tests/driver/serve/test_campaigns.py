@@ -10,9 +10,9 @@ from raftmon.driver.search.corpus import Corpus
 from raftmon.driver.search.faults.generator import Schedule
 from raftmon.driver.serve.pages import ChartSeries, chart
 from raftmon.driver.serve.query import campaigns, explorations, sweep_rows
+from raftmon.driver.trials.ledger import Ledger
 from raftmon.driver.trials.matrix import Cell
-from raftmon.driver.trials.single_run import RunRow
-from raftmon.driver.trials.sweep import Ledger
+from raftmon.driver.trials.rows import RunRow
 from raftmon.setup.errors import InputError
 from tests.driver.serve.test_app import HOSTILE, client
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from raftmon.driver.trials.campaign import connect_dask
+from raftmon.driver.trials.dask_client import connect_dask
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.waiting import until
 

@@ -1,4 +1,4 @@
-"""A sweep's ledger of an older raftmon goes on; one of a newer is refused."""
+"""A ledger of an older raftmon goes on; one of a newer is refused."""
 
 from __future__ import annotations
 
@@ -8,11 +8,13 @@ import sqlite3
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
-from raftmon.driver.trials import sweep
+from raftmon.driver.trials import ledger as module
+from raftmon.driver.trials.ledger import LEDGER_FORMAT, Ledger
 from raftmon.driver.trials.matrix import Matrix
-from raftmon.driver.trials.single_run import RunRow
-from raftmon.driver.trials.sweep import LEDGER_FORMAT, Ledger
+from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.tables import summary_table
 from raftmon.setup.errors import InputError
 
 CELLS = list(Matrix(systems=("memory",), repeat=2).cells())
@@ -27,7 +29,7 @@ def changed(path: Path, *statements: str) -> None:
 @pytest.fixture
 def ledger(tmp_path: Path) -> Path:
     made = Ledger(tmp_path / "ledger.sqlite")
-    assert made.add(CELLS[0], RunRow(verdict="valid", terms=3, path="x"))
+    made.add(CELLS[0], RunRow(verdict="valid", ok=1, terms=3, path="x"))
     made.close()
     return tmp_path / "ledger.sqlite"
 
@@ -36,9 +38,8 @@ def test_one_with_a_column_fewer_is_copied_and_goes_on(ledger: Path):
     changed(ledger, "ALTER TABLE runs DROP COLUMN terms", "PRAGMA user_version = 0")
     before = ledger.read_bytes()
     opened = Ledger(ledger)
-    assert opened.done() == {CELLS[0].key}
-    assert opened.add(CELLS[1], RunRow(verdict="invalid", terms=4))
-    assert [(row["verdict"], row["terms"]) for row in opened.rows()] == [("valid", None), ("invalid", 4)]
+    opened.add(CELLS[1], RunRow(verdict="invalid", terms=4))
+    assert [(row.verdict, row.terms) for _, row in opened.read_entries()] == [("valid", None), ("invalid", 4)]
     opened.close()
     assert [file.name for file in sorted(ledger.parent.iterdir())] == ["ledger.sqlite", "ledger.sqlite.format-0"]
     assert len(before) == (ledger.parent / "ledger.sqlite.format-0").stat().st_size
@@ -62,7 +63,7 @@ def test_one_of_a_newer_raftmon_is_refused_with_both_numbers(ledger: Path):
 
 def test_what_is_no_ledger_is_refused(tmp_path: Path):
     changed(tmp_path / "other.sqlite", "CREATE TABLE runs (name TEXT)")
-    with pytest.raises(InputError, match="is not a sweep's ledger"):
+    with pytest.raises(InputError, match="is not a ledger of raftmon"):
         Ledger(tmp_path / "other.sqlite")
 
 
@@ -72,9 +73,9 @@ FORMAT_1 = ("ALTER TABLE runs DROP COLUMN outage_at_least", "PRAGMA user_version
 def test_a_write_protected_one_is_read_and_takes_no_run(ledger: Path, monkeypatch):
     changed(ledger, *FORMAT_1)
     before = ledger.read_bytes()
-    monkeypatch.setattr(sweep.os, "access", lambda path, _mode: path != ledger)  # root ignores the file's mode
-    with contextlib.closing(Ledger(ledger)) as opened:
-        assert [(row["verdict"], row["outage_at_least"]) for row in opened.rows()] == [("valid", None)]
+    monkeypatch.setattr(module.os, "access", lambda path, _mode: path != ledger)  # root ignores the file's mode
+    with Ledger(ledger) as opened:
+        assert [(row.verdict, row.outage_at_least) for _, row in opened.read_entries()] == [("valid", None)]
         with pytest.raises(InputError, match="is write-protected"):
             opened.add(CELLS[1], RunRow(verdict="valid"))
     assert [file.read_bytes() for file in ledger.parent.iterdir()] == [before]
@@ -83,7 +84,7 @@ def test_a_write_protected_one_is_read_and_takes_no_run(ledger: Path, monkeypatc
 def test_a_migration_that_fails_half_way_changes_nothing(ledger: Path, monkeypatch):
     changed(ledger, *FORMAT_1)
     before = ledger.read_bytes()
-    monkeypatch.setitem(sweep._COLUMNS, "impossible", "TEXT PRIMARY KEY")
+    monkeypatch.setitem(module._COLUMNS, "impossible", "TEXT PRIMARY KEY")
     with pytest.raises(InputError, match="cannot use"):
         Ledger(ledger)
     assert ledger.read_bytes() == before
@@ -104,15 +105,36 @@ def test_an_older_row_learns_from_its_run_that_its_outage_never_ended(ledger: Pa
     results = {"began_ns": 0, "ended_ns": 5 * 10**9, "outages": [{"start_s": start_s, "ms": 2000}]}
     (folder / "1" / "results.json").write_text(json.dumps(results))
     with contextlib.closing(Ledger(ledger.rename(folder / ledger.name))) as opened:
-        assert opened.rows()[0]["outage_at_least"] == at_least
+        assert opened.read_entries()[0].row.outage_at_least == at_least
 
 
 def test_the_table_has_the_latency_of_the_summary_and_marks_that_of_an_older_row(ledger: Path):
     def show_p99():
-        with contextlib.closing(Ledger(ledger)) as opened:
-            return next(list(each.cells) for each in sweep.summary_table(opened.rows()).columns if each.header == "p99")
+        with Ledger(ledger) as opened:
+            return next(
+                list(each.cells) for each in summary_table(opened.read_entries()).columns if each.header == "p99"
+            )
 
     changed(ledger, "UPDATE runs SET p99_ms = 5816, call_p99_ms = 453")
     assert show_p99() == ["453.0 ms"]
     changed(ledger, "ALTER TABLE runs DROP COLUMN call_p99_ms", "PRAGMA user_version = 2")
     assert show_p99() == ["5816.0 ms*"]
+
+
+def test_a_row_comes_back_whole_and_finds_its_run_after_a_move_of_the_store(tmp_path: Path):
+    (tmp_path / "old" / "etcd" / "1").mkdir(parents=True)
+    path = str(tmp_path / "old" / "etcd" / "1")
+    row = RunRow(verdict="invalid", disturbed=False, path=path, violations={"set": "lost"}, details={"a": [1.5]})
+    with Ledger(tmp_path / "old" / "ledgers" / "a.sqlite") as opened:
+        opened.add(CELLS[0], row)
+
+    (tmp_path / "old").rename(tmp_path / "new")
+    with Ledger(tmp_path / "new" / "ledgers" / "a.sqlite") as opened:
+        ((cell, stored),) = opened.read_entries()
+    assert (cell.key, stored) == (CELLS[0].key, replace(row, path=str(tmp_path / "new" / "etcd" / "1")))
+
+
+def test_a_damaged_row_is_refused_with_its_place(ledger: Path):
+    changed(ledger, "UPDATE runs SET terms = 'many'")
+    with Ledger(ledger) as opened, pytest.raises(InputError, match=r"has a damaged row .*\$.terms"):
+        opened.read_entries()

@@ -1,5 +1,6 @@
 """A matrix comes to the same cells every time, each with a name of its own."""
 
+import msgspec
 import pytest
 
 from raftmon.driver.trials.matrix import AskedSystem, Matrix, asked_system, split_list
@@ -35,7 +36,7 @@ def test_settings_that_cannot_be_read_are_refused(text: str) -> None:
 
 def test_a_matrix_is_the_same_after_json_and_its_digest_tells_another_apart() -> None:
     matrix = Matrix(faults=("kill-leader@1s..2s,halves",), nodes=(3, 5))
-    assert Matrix.from_json(matrix.to_json()) == matrix
+    assert msgspec.json.decode(msgspec.json.encode(matrix), type=Matrix) == matrix
     assert matrix.digest != Matrix(nodes=(3, 5)).digest
 
 
@@ -48,12 +49,12 @@ def test_commas_in_parentheses_do_not_divide_and_plus_joins_faults() -> None:
 @pytest.mark.parametrize(
     ("content", "said"),
     [
-        ("systems = 3", "give a list of texts"),
+        ("systems = 3", r"Expected `array`, got `int` - at `\$.systems`: give lists"),
         ("systems = []", "is empty"),
-        ("nodes = ['3']", "give a list of numbers"),
-        ("repeat = true", "give a whole number"),
+        ("nodes = ['3']", r"Expected `int`, got `str` - at `\$.nodes\[0\]`"),
+        ("repeat = true", "whole numbers for repeat"),
         ("repeat = 0", "give 1 or more"),
-        ("colour = 'red'", "there is no entry 'colour'"),
+        ("colour = 'red'", "unknown field `colour`"),
         ("systems = ['etcd', 'etcd']", "an entry twice"),
         ("repeat = 1000000", "at most"),
         ("systems = [", "this is not TOML"),

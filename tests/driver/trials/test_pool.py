@@ -10,11 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.trials.campaign import dask_workers
+from raftmon.driver.trials.dask_client import connect_dask
 from raftmon.driver.trials.pool import WorkerPool
-from raftmon.driver.trials.sandbox_worker import SandboxWorker
+from raftmon.driver.trials.sandbox_worker import SandboxWorker, tell
 from raftmon.driver.trials.worker import Say, Worker, WorkerSite
-from raftmon.driver.trials.worker_process import tell
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.waiting import until
 
@@ -76,11 +75,11 @@ def test_a_request_prefers_the_worker_with_its_affinity(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_workers_on_dask_do_the_same_and_survive_the_death_of_a_host(tmp_path: Path) -> None:
-    with dask_workers("local:1", print) as dask:
-        with WorkerPool(SiteWorker, 2, tmp_path, dask=dask.client) as pool:
+    with connect_dask("local:1") as dask:
+        with WorkerPool(SiteWorker, 2, tmp_path, dask=dask) as pool:
             check_life_cycle(pool, tmp_path)
 
-        with WorkerPool(SiteWorker, 1, tmp_path, dask=dask.client, retries=1) as pool:
+        with WorkerPool(SiteWorker, 1, tmp_path, dask=dask, retries=1) as pool:
             site = pool.execute(tmp_path / "die")
             assert (site.remote, site.generation, site.folder.is_dir()) == (True, 2, True)
         assert until(lambda: not site.folder.exists(), 60)

@@ -6,12 +6,12 @@ import random
 
 import pytest
 
-from raftmon.driver.scenarios.experiments.ranking import rank_failovers
+from raftmon.driver.scenarios.experiments.ranking import ENOUGH_RUNS, OUTAGE, Sample, rank_systems
 
 pytestmark = pytest.mark.slow
 FAST = [450, 500, 550, 600, 650, 700]
 SLOW = [1100, 1150, 1200, 1250, 1300, 1350]
-OPEN = "and more are needed: use --repeat"
+OPEN = "these runs cannot tell which fails over faster: use --repeat"
 
 
 def draw_failover(rng, timeout_ms=1000):
@@ -28,6 +28,12 @@ def draw_or_miss(rng):
     return draw_failover(rng) if rng.random() < 0.9 else None
 
 
+def rank_failovers(by_system, experiments=1):
+    """None is a run whose failover is unknown."""
+    samples = {name: Sample(len(runs), [ms for ms in runs if ms is not None]) for name, runs in by_system.items()}
+    return rank_systems(samples, experiments=experiments)
+
+
 def names_a_winner(by_system, experiments=1):
     return "faster than" in rank_failovers(by_system, experiments)
 
@@ -36,21 +42,22 @@ def names_a_winner(by_system, experiments=1):
     ("by_system", "sentence"),
     [
         ({"a": SLOW[:4], "b": FAST[:4]}, "b fails over faster than a"),
-        ({"a": SLOW[:1], "b": FAST[:1]}, f"these runs cannot tell which fails over faster, {OPEN} 4 at least"),
-        ({"a": SLOW[:3], "b": FAST[:3]}, f"these runs cannot tell which fails over faster, {OPEN} 6 at least"),
-        ({"a": [500] * 6, "b": [500] * 6}, f"these runs cannot tell which fails over faster, {OPEN} 12 at least"),
+        ({"a": SLOW[:1], "b": FAST[:1]}, f"{OPEN} 4"),
+        ({"a": SLOW[:3], "b": FAST[:3]}, f"{OPEN} 4"),
+        ({"a": [500] * 6, "b": [500] * 6}, f"{OPEN} 20"),
+        ({"a": [500] * 20, "b": [500] * 20}, "20 runs of each show no difference of the failovers"),
         (
             {"a": FAST, "b": SLOW, "c": [2 * ms for ms in SLOW]},
             "a fails over faster than b and c; b fails over faster than c",
         ),
         (
             {"a": FAST, "b": SLOW, "c": SLOW},
-            f"a fails over faster than b and c; these runs cannot tell the other pairs apart, {OPEN} 12 at least",
+            "a fails over faster than b and c; these runs cannot tell the other pairs apart: use --repeat 20",
         ),
-        ({"a": FAST, "b": [None] * 6}, "no failover was measured on b"),
+        ({"a": FAST, "b": [None] * 6}, "no failover could be measured on b"),
         (
             {"a": FAST, "b": SLOW, "c": [None] * 6},
-            "a fails over faster than b; no failover was measured on c",
+            "no failover could be measured on c; a fails over faster than b",
         ),
     ],
 )
@@ -58,12 +65,12 @@ def test_the_sentence_says_what_the_runs_show(by_system, sentence):
     assert rank_failovers(by_system) == f"Result: {sentence}."
 
 
-@pytest.mark.parametrize(("systems", "experiments", "fewest"), [("ab", 1, 4), ("ab", 3, 5), ("abcd", 1, 5)])
+@pytest.mark.parametrize(("systems", "experiments", "fewest"), [("ab", 1, 4), ("ab", 3, 5), ("abcd", 1, 6)])
 def test_the_advised_runs_are_the_fewest_that_can_tell(systems, experiments, fewest):
     def separate(runs):
         return {name: [1000 * rank + run for run in range(runs)] for rank, name in enumerate(systems, 1)}
 
-    assert f"--repeat {fewest} at least" in rank_failovers(separate(1), experiments)
+    assert f"--repeat {fewest}." in rank_failovers(separate(1), experiments)
     assert names_a_winner(separate(fewest), experiments)
     assert not names_a_winner(separate(fewest - 1), experiments)
 
@@ -72,7 +79,7 @@ def test_the_advised_runs_are_the_fewest_that_can_tell(systems, experiments, few
     ("faster", "slower"),
     [([450, 500, 550, 1100], SLOW[:4]), ([450, 500, 550, None], SLOW[:4]), (FAST[:4], [1100, 1150, 1200, None])],
 )
-def test_a_tie_or_a_run_without_a_failover_counts_against_a_difference(faster, slower):
+def test_a_tie_or_an_unknown_failover_can_leave_four_runs_open(faster, slower):
     assert not names_a_winner({"a": faster, "b": slower})
 
 
@@ -103,3 +110,39 @@ def test_the_guides_seven_runs_usually_tell_500_ms_from_1000_ms():
     sentences = list(map(rank_failovers, comparisons))
     assert sentences.count("Result: 500 fails over faster than 1000.") >= 0.9 * len(sentences)
     assert "Result: 1000 fails over faster than 500." not in sentences
+
+
+def test_a_kept_leader_is_a_result_beside_the_failovers_of_the_other_runs():
+    kept = Sample(7, [], kept_leader=7)
+    assert rank_systems({"a": Sample(7, FAST), "b": kept}) == "Result: b kept its leader in 7 of 7 runs."
+    samples = {"a": Sample(7, FAST, kept_leader=1), "b": Sample(7, [*SLOW, 1400])}
+    assert rank_systems(samples) == "Result: a kept its leader in 1 of 7 runs; a fails over faster than b."
+
+
+def test_outages_are_ranked_in_their_own_words():
+    assert rank_systems({"a": Sample(6, SLOW), "b": Sample(6, FAST)}, OUTAGE) == "Result: b has shorter outages than a."
+
+
+@pytest.mark.parametrize("runs", [14, 100])
+def test_failovers_that_did_not_end_ask_for_a_longer_run(runs):
+    sentence = rank_systems({"a": Sample(runs, [500] * runs), "b": Sample(runs, [5500] * 7, unfinished=runs - 7)})
+    assert f"the failover of b did not end in {runs - 7} of {runs} runs" in sentence
+    assert "raise --duration" in sentence
+    assert "--repeat" not in sentence
+
+
+def test_a_user_who_follows_the_advice_gets_an_answer_and_rarely_a_false_winner():
+    rng = random.Random(1)
+
+    def follow_advice():
+        runs = 1
+        while True:
+            sentence = rank_failovers({name: [draw_failover(rng) for _ in range(runs)] for name in "ab"})
+            if "--repeat" not in sentence:
+                return sentence
+            advised = int(sentence.removesuffix(".").split()[-1])
+            assert runs < advised <= ENOUGH_RUNS
+            runs = advised
+
+    answers = [follow_advice() for _ in range(500)]
+    assert sum("faster than" in answer for answer in answers) <= 35  # 5%, and twice the deviation of so few samples

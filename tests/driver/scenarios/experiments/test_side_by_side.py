@@ -4,19 +4,21 @@ import csv
 import json
 import pickle
 import sys
-from dataclasses import replace
 from pathlib import Path
 from xml.etree import ElementTree
 
+import msgspec
 import pytest
+from msgspec.structs import replace
 
-from raftmon.driver.cli import compare, main
+from raftmon.driver.cli import compare, main, run_options
 from raftmon.driver.scenarios.experiments.reckon import COMPARED
-from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, Course, read_run
+from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, Course, Observation, observe_run
 from raftmon.driver.scenarios.experiments.throughput_figure import draw_throughput
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
-from raftmon.driver.trials.single_run import RunRow
+from raftmon.driver.trials.rows import RunRow
+from tests.support.fake_trials import fake_runs
 from tests.support.results import read_results
 from tests.support.terminal import Terminal
 
@@ -24,9 +26,17 @@ RUN = ComparedRun(
     experiment="a<->b",
     system="etcd",
     seed="1",
-    row=RunRow(verdict="valid", outage_ms=1500.0),
+    row=RunRow(verdict="valid"),
+    outage_ms=1500.0,
     course=Course(duration_s=30, answers_per_s=[100, 0, 40], faults_s=[(10, 15), (20, 25)], leaders_s=[15]),
 )
+
+
+@pytest.fixture
+def without_servers(monkeypatch):
+    """Plans are made, but no server is looked for."""
+    monkeypatch.setattr(run_options, "with_server", lambda *_: {})
+    monkeypatch.setattr(run_options, "provide", lambda _plan: None)
 
 
 def test_cuts_elections_and_throughput_lie_at_their_numbers_on_the_axes():
@@ -41,9 +51,8 @@ def test_cuts_elections_and_throughput_lie_at_their_numbers_on_the_axes():
     assert curve.endswith(f"V{y['100']}H{x['10']}V{y['0']}H{x['20']}V{y['40']}H{x['30']}")
 
 
-def test_each_option_has_an_effect_or_a_warning(tmp_path, monkeypatch, capsys):
+def test_each_option_has_an_effect_or_a_warning(tmp_path, without_servers, monkeypatch, capsys):
     runs = [replace(RUN, experiment=name, seed=seed) for seed in "12" for name in COMPARED]
-    monkeypatch.setattr(compare, "check_matrix", lambda _matrix: [])
     monkeypatch.setattr(compare, "observe_systems", lambda *_, **__: runs)
     monkeypatch.chdir(tmp_path)
 
@@ -63,16 +72,17 @@ def test_each_option_has_an_effect_or_a_warning(tmp_path, monkeypatch, capsys):
 _PRINT_COMPARISON = """
 import pathlib, pickle, sys
 from raftmon.driver.cli import compare
-compare._print_comparison(pickle.loads(pathlib.Path(sys.argv[1]).read_bytes()))
+compare._print_comparison(pickle.loads(pathlib.Path(sys.argv[1]).read_bytes()), compare.FAILOVER)
 """
 SLOW = "etcd(election_ms=1000)"
 FAST = "etcd(election_ms=500)"
 
 
-def make_runs(system, failovers_ms, experiment="kill-leader", **figures):
-    figures = {"verdict": "valid", "outage_ms": 2010.0, "terms": 1, **figures}
-    rows = [RunRow(longest_failover_ms=ms, **figures) for ms in failovers_ms]
-    return [replace(RUN, experiment=experiment, system=system, row=row) for row in rows]
+def make_runs(system, failovers_ms, experiment="kill-leader", *, outage_ms=2010.0, **row):
+    """None is a run that kept its leader."""
+    run = replace(RUN, experiment=experiment, system=system, outage_ms=outage_ms)
+    run = replace(run, row=RunRow(**{"verdict": "valid", "terms": 1, **row}))
+    return [replace(run, failover_ms=ms, kept_leader=ms is None) for ms in failovers_ms]
 
 
 def show_at_80_columns(runs, folder):
@@ -87,14 +97,15 @@ def show_at_80_columns(runs, folder):
 def test_the_failover_decides_although_the_clients_timeouts_make_the_outages_look_reversed(tmp_path):
     runs = make_runs(SLOW, [1010, 1270, 1301, 1440], outage_ms=1500.0) + make_runs(FAST, [450, 650, 700, 910])
     lines = show_at_80_columns(runs, tmp_path)
-    assert lines[:5] == [
-        "                        runs with                                   new",
-        "                         failover     failover (ms)  outage (ms)  terms",
-        "etcd(election_ms=1000)     4 of 4  1286 (1010–1440)         1500      1",
-        "etcd(election_ms=500)      4 of 4     675 (450–910)         2010      1",
+    assert lines[:6] == [
+        "kill-leader",
+        "                        kept its                                   new",
+        "                          leader     failover (ms)  outage (ms)  terms",
+        "etcd(election_ms=1000)    0 of 4  1286 (1010–1440)         1500      1",
+        "etcd(election_ms=500)     0 of 4     675 (450–910)         2010      1",
         "Result: etcd(election_ms=500) fails over faster than etcd(election_ms=1000).",
     ]
-    assert lines[6].startswith("Figures are medians.")
+    assert lines[7].startswith("Figures are medians")
 
 
 @pytest.mark.slow
@@ -102,12 +113,12 @@ def test_long_labels_stand_above_their_figures_with_their_bad_verdicts(tmp_path)
     label = "etcd@3.5.30(election_ms=1000,heartbeat_ms=100,tls=peers)"
     runs = make_runs(label, [None, None], verdict="invalid", terms=None, outage_at_least=True)
     lines = show_at_80_columns(runs + make_runs(FAST, [450, None]), tmp_path)
-    assert lines[:5] == [
-        "  runs with failover  failover (ms)    outage (ms)  new terms",
+    assert lines[1:6] == [
+        "  kept its leader  failover (ms)    outage (ms)  new terms",
         f"{label}, 2 invalid",
-        "              0 of 2              –  at least 2010          –",
+        "           2 of 2              –  at least 2010          –",
         FAST,
-        "              1 of 2            450           2010          1",
+        "           1 of 2            450           2010          1",
     ]
 
 
@@ -123,10 +134,88 @@ def test_several_experiments_share_the_chance_of_a_false_alarm(tmp_path):
 
 def test_options_without_a_fault_change_reckons_experiments():
     line = ["--systems=etcd@3.4.23,etcd(election_ms=900,heartbeat_ms=90)", "--", "--rate=5"]
-    matrix = compare._plan_runs(compare.parser().parse_args(line))
+    matrix = compare._plan_comparison(compare.parser().parse_args(line)).matrix
     assert matrix.count == 6
     assert [word for word in matrix.options if word.startswith(("--rate", "--mtbf"))] == ["--mtbf", "--rate=5"]
-    assert compare._plan_runs(compare.parser().parse_args([*line, "--fault=halves"])).count == 2
+    assert compare._plan_comparison(compare.parser().parse_args([*line, "--fault=halves"])).matrix.count == 2
+
+
+@pytest.fixture
+def made(monkeypatch, without_servers):
+    """The cells that were run. Pre-vote keeps its leader, and the runs are gone, as after ``raftmon clean``."""
+    cells = []
+
+    def run(cell, store):
+        cells.append(cell)
+        is_kept = cell.system == "etcd-pre-vote"
+        failover_ms = None if is_kept else 1166.0
+        seen = Observation(kept_leader=is_kept, failover_ms=failover_ms, outage_ms=434.0, course=RUN.course)
+        return RunRow(verdict="valid", path=f"{store}/gone/{len(cells)}", details=msgspec.to_builtins(seen))
+
+    fake_runs(monkeypatch, run)
+    return cells
+
+
+def read_output(capsys):
+    return [" ".join(text.split()) for text in capsys.readouterr()]
+
+
+def test_a_fault_keeps_reckons_settings_unless_systems_are_given(tmp_path, made, capsys):
+    options = ["--", "--fault", "intermittent-full(mtbf=1s,how=drop-at-sender)", "--duration=21", "--rate=30"]
+    assert main(["compare", f"--store={tmp_path}", *options, "--clients=72"]) == 0
+    output, _ = read_output(capsys)
+    assert output.startswith(
+        "Settings: 3 nodes, 20 ms between hosts, election timeout 500 ms, workload uniform, 72 clients, 30 operations "
+        "per second, clients' timeout 2 s, runs of 21 s. intermittent-full(mtbf=1s,how=drop-at-sender) "
+    )
+    assert "Result: etcd-pre-vote kept its leader in 1 of 1 runs." in output
+    assert all({"election_ms=500", "20ms", "uniform"} <= set(cell.options) for cell in made)
+
+    assert main(["compare", f"--store={tmp_path}", f"--systems={SLOW},{FAST}", *options]) == 0
+    assert "Settings: 3 nodes, 0 ms between hosts, workload register, 5 clients," in read_output(capsys)[0]
+
+
+@pytest.mark.parametrize(
+    ("option", "why"), [("--system-option=tls=peers", "TLS hides"), ("--no-record", "not recorded")]
+)
+def test_without_messages_the_outages_are_ranked_and_that_is_said_first(tmp_path, made, capsys, option, why):
+    main(["compare", f"--store={tmp_path}", f"--systems={SLOW},{FAST}", "--", option, "--fault=kill-leader@1s..3s"])
+    output, errors = read_output(capsys)
+    assert errors.index(why) < errors.index("outages are ranked") < errors.index("2 to do")
+    assert "cannot tell which has shorter outages" in output
+    assert "failover (ms)" not in output
+
+
+def test_a_comparison_without_a_fault_is_refused_before_its_runs(tmp_path, made, capsys):
+    assert main(["compare", f"--store={tmp_path}", "--", "--fault", "none"]) == 64
+    assert ("leaves no failover to compare" in capsys.readouterr().err, made) == (True, [])
+
+
+def test_the_table_and_the_figure_outlive_the_runs_and_a_move_of_the_store(tmp_path, made, capsys):
+    assert main(["compare", f"--store={tmp_path / 'old'}", f"--svg={tmp_path / 'a.svg'}"]) == 0
+    table, _ = read_output(capsys)
+
+    (tmp_path / "old").rename(tmp_path / "new")
+    assert main(["compare", f"--store={tmp_path / 'new'}", f"--svg={tmp_path / 'b.svg'}", "--resume"]) == 0
+    assert (read_output(capsys)[0], len(made)) == (table, 6)
+    assert (tmp_path / "a.svg").read_text() == (tmp_path / "b.svg").read_text()
+
+
+def test_a_comparison_goes_on_after_an_interruption_and_after_a_refused_run(tmp_path, without_servers, monkeypatch):
+    begun = []
+
+    def run(cell, _store):
+        begun.append(cell.number)
+        if len(begun) == 2:
+            raise KeyboardInterrupt
+        if len(begun) == 4:
+            return RunRow(verdict="error", sentence="too many threads", exit_status=64)
+        return RunRow(verdict="valid", path="gone")  # as an earlier release wrote it, and cleaned since
+
+    fake_runs(monkeypatch, run)
+    asked = ["compare", "--systems=etcd", f"--store={tmp_path}"]
+    assert [main(asked), main([*asked, "--resume"]), main([*asked, "--resume"]), main(asked)] == [130, 64, 0, 0]
+    assert begun == [0, 1, 1, 2, 2, 0, 1, 2]
 
 
 @pytest.mark.servers
@@ -143,7 +232,7 @@ def test_a_compared_run_has_the_figures_of_its_own_results(tmp_path, capsys):
     assert figures["longest_failover_ms"] == results["longest_failover_ms"]
     assert results["faults"][0]["receipt"]["verdict"] == "confirmed"
 
-    course = read_run(folder, "etcd").course
+    course = observe_run(Recording(folder)).course
     assert len(course.faults_s) == len(Recording(folder).log.sender_cuts) > 0
     responses = [event for event in json_lines(folder.history) if event["type"] == "ok"]
     bins = [(event["time_ns"] - results["began_ns"]) // 500_000_000 for event in responses]
@@ -160,3 +249,18 @@ def test_a_failover_is_measured_from_the_messages_and_is_missing_if_they_are_enc
     assert readable["longest_failover_ms"] > 300  # etcd's timer waits for five ticks of 100 ms, of which one has begun
     assert encrypted["longest_failover_ms"] is None
     assert encrypted["longest_outage_ms"] > 0
+    assert readable["kept_leader"] is encrypted["kept_leader"] is False
+
+
+@pytest.mark.servers
+@pytest.mark.sandbox
+def test_a_run_shows_a_kept_leader_a_short_outage_and_a_failover_that_did_not_end(tmp_path, capsys):
+    def compare_under(fault):
+        options = [f"--fault={fault}", "--duration=3", "--rate=20", "--leader=n1"]
+        main(["compare", "--systems=etcd(election_ms=2000)", f"--store={tmp_path}", "--json", "--", *options])
+        ((figures,),) = json.loads(capsys.readouterr().out).values()
+        return figures
+
+    paused = compare_under("pause-n1@1s..1.3s")
+    assert (paused["kept_leader"], paused["leaders"], paused["longest_failover_ms"]) == (True, 0, None)
+    assert paused["longest_outage_ms"] > 200

@@ -11,7 +11,7 @@ import pytest
 from raftmon.driver.search.api.program import program_of
 from raftmon.driver.search.api.worker import ProgramRunner
 from raftmon.driver.search.engine.subject import Subject
-from raftmon.driver.trials.campaign import dask_workers
+from raftmon.driver.trials.dask_client import connect_dask
 from raftmon.setup.util.waiting import until
 
 
@@ -24,9 +24,8 @@ def test_a_worker_keeps_several_clusters_until_the_search_ends(tmp_path: Path, m
     monkeypatch.syspath_prepend(pytestconfig.rootpath)  # the worker imports ``_folders``
     write = {"request": "write", "arguments": {"key": "a", "value": 1}}
     program = program_of({"steps": [write, {"fault": "restart"}, write]})
-    with dask_workers("local:1", print) as pool, ThreadPoolExecutor(2) as both:
-        assert pool is not None
-        with closing(ProgramRunner(Subject("pysyncobj"), tmp_path, 2, pool.client)) as players:
+    with connect_dask("local:1") as dask, ThreadPoolExecutor(2) as both:
+        with closing(ProgramRunner(Subject("pysyncobj"), tmp_path, 2, dask)) as players:
             for _ in range(2):
                 played = list(both.map(players.play, [program] * 2))
                 assert [(one.failures, one.made) for one in played] == [([], 1)] * 2
@@ -35,4 +34,4 @@ def test_a_worker_keeps_several_clusters_until_the_search_ends(tmp_path: Path, m
             players.cancel()
             with pytest.raises(CancelledError):  # an interruption is no finding
                 running.result()
-        assert until(lambda: not any(pool.client.run(_folders).values()), 20)
+        assert until(lambda: not any(dask.run(_folders).values()), 20)

@@ -10,7 +10,7 @@ from raftmon.driver.search.faults import runner
 from raftmon.driver.search.faults.config import FaultSearchConfig
 from raftmon.driver.search.faults.executor import FaultTrialResult
 from raftmon.driver.search.faults.search import FaultSearch
-from raftmon.driver.trials.campaign import connect_dask
+from raftmon.driver.trials.dask_client import connect_dask
 from raftmon.driver.trials.pool import WorkerPool
 from raftmon.driver.trials.worker import Worker
 from raftmon.setup.util.waiting import until

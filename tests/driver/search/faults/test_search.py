@@ -25,8 +25,10 @@ from raftmon.driver.search.faults.runner import possible_pool, run_fault_search
 from raftmon.driver.search.faults.search import FaultSearch
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.pool import WorkerPool
-from raftmon.driver.trials.single_run import RunRow
+from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.errors import InputError, RaftmonError
+from tests.support.fake_trials import fake_runs
 
 POOL = [("halves", {}), ("kill-leader", {}), ("pause-all", {})]
 
@@ -68,14 +70,15 @@ def explorer(monkeypatch: pytest.MonkeyPatch) -> Any:
             return started[-1]
 
         monkeypatch.setattr(worker, "SandboxWorker", start)
+        fake_runs(monkeypatch, lambda cell, store: once(cell.options, store) if once else RunRow(verdict="error"))
         config = FaultSearchConfig(run=RunConfig(system="memory", seed="s"), store=store)
         search = FaultSearch(
             config,
             Corpus.open(store / "c", Schedule.reader(3.0)),
             FaultGenerator(POOL, 3.0, Random(1)),
             WorkerPool(partial(worker.FaultWorker, config.run), 1, store),
+            TrialPool(store),
             said.append,
-            once=once or (lambda *_args, **_kw: RunRow(verdict="error")),
         )
         return search, started, said
 
@@ -124,12 +127,12 @@ def test_an_odd_cluster_or_one_that_is_gone_is_replaced(explorer, tmp_path: Path
 def test_a_violation_is_kept_tried_again_and_ends_it(explorer, tmp_path: Path) -> None:
     tried: list[tuple[str, ...]] = []
 
-    def once(options: tuple[str, ...], store: Path, *, timeout_s: float) -> RunRow:
+    def once(options: tuple[str, ...], store: Path) -> RunRow:
         tried.append(tuple(options))
         failed = len(tried) % 2 == 0
         folder = RunFolder.create(store, "again")
-        checkers = {"register": {"valid": "invalid"}} if failed else {}
-        return RunRow(verdict="invalid" if failed else "valid", results={"checkers": checkers}, path=str(folder.path))
+        violations = {"register": "stale"} if failed else {}
+        return RunRow(verdict="invalid" if failed else "valid", violations=violations, path=str(folder.path))
 
     search, _, _ = explorer(tmp_path, once, broken=frozenset({"halves", "kill-leader"}))
     (found,) = explore(search, 1000).findings
@@ -198,10 +201,10 @@ def test_a_cluster_that_need_not_recover_is_only_replaced(explorer, tmp_path: Pa
 
 
 def test_a_violation_is_shrunk_and_written_as_a_scenario_on_request(explorer, tmp_path: Path) -> None:
-    def once(options: tuple[str, ...], store: Path, *, timeout_s: float) -> RunRow:
+    def once(options: tuple[str, ...], store: Path) -> RunRow:
         fails = "halves" in options[options.index("--fault") + 1]
         verdict = "invalid" if fails else "valid"
-        return RunRow(verdict=verdict, results={"checkers": {"register": {"valid": verdict}}})
+        return RunRow(verdict=verdict, violations={"register": "stale"} if fails else {})
 
     search, _, _ = explorer(tmp_path, once, broken=frozenset({"halves", "kill-leader"}))
     (violation,) = explore(search, 1000, shrink_minutes=1, output=tmp_path / "bug.py").findings

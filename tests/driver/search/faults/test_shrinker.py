@@ -20,9 +20,12 @@ from raftmon.driver.search.faults.recorded import recorded_faults
 from raftmon.driver.search.faults.scenario_file import scenario_text
 from raftmon.driver.search.faults.shrinker import shrink
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
-from raftmon.driver.trials.oracle import Oracle, failing_checkers
-from raftmon.driver.trials.single_run import RunRow
+from raftmon.driver.trials.matrix import Cell
+from raftmon.driver.trials.oracle import Oracle
+from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.errors import InputError
+from tests.support.fake_trials import fake_runs
 from tests.support.results import make_results
 
 FAULT = """
@@ -68,11 +71,11 @@ class Runs:
     def __init__(self, *needs: str) -> None:
         self.needs, self.seen = needs, []
 
-    def __call__(self, options: tuple[str, ...], store: Path, *, timeout_s: float) -> RunRow:
-        config = config_of(parser().parse_args(list(options)))
+    def __call__(self, cell: Cell, store: Path) -> RunRow:
+        config = config_of(parser().parse_args(list(cell.options)))
         self.seen.append(config)
         failed = all(word in config.faults for word in self.needs)
-        return RunRow(verdict="invalid" if failed else "valid", results={"checkers": INVALID if failed else {}})
+        return RunRow(verdict="invalid" if failed else "valid", violations={"set": "lost"} if failed else {})
 
 
 def shrunk(folder: RunFolder, runs: Runs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, **config: Any) -> Any:
@@ -80,7 +83,8 @@ def shrunk(folder: RunFolder, runs: Runs, tmp_path: Path, monkeypatch: pytest.Mo
         return VersionResult(version, shown=repeat - 1, of=repeat)
 
     monkeypatch.setattr(module, "play_on", played)
-    oracle = Oracle(frozenset({"set"}), tmp_path, lambda _text: None, runs)
+    fake_runs(monkeypatch, runs)
+    oracle = Oracle(frozenset({"set"}), TrialPool(tmp_path), lambda _text: None)
     given = {"workload": "set", "duration_s": 12.0, "seed": "7", "server": sys.executable, "faults": PLANNED, **config}
     return shrink(folder, RunConfig(**given), target=tmp_path / "s.py", minutes=5, trials=5, oracle=oracle)
 
@@ -174,9 +178,3 @@ def test_faults_are_taken_as_they_were_done() -> None:
         ("kill-n2", 5.0, {}),
         ("power-cut", 9.0, {"node": "n3"}),
     ]
-
-
-def test_availability_never_makes_a_run_fail() -> None:
-    checkers = {"availability": {"valid": "valid"}, "wire": {"valid": "invalid"}, "broken": None}
-    assert failing_checkers({"checkers": checkers}) == {"wire"}
-    assert failing_checkers(None) == frozenset()

@@ -16,7 +16,8 @@ from raftmon.driver.search.messages import worker
 from raftmon.driver.search.messages.lanes import DaskLanes, LocalLanes
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, FoundSchedule, StopSignal
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.trials.pool import WorkerPool, WorkerSite
+from raftmon.driver.trials.pool import WorkerPool
+from raftmon.driver.trials.worker import WorkerSite
 from raftmon.setup.errors import RaftmonError
 
 ETCD = Subject("etcd")

@@ -1,6 +1,6 @@
 """What the row of a failed run says."""
 
-from raftmon.driver.trials.single_run import select_last_lines
+from raftmon.driver.trials.run_trial import select_last_lines
 
 
 def test_the_output_of_a_failed_run_is_cut_between_lines():
