@@ -27,8 +27,8 @@ from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
 from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
 from raftmon.driver.analysis.results.verdict_lines import format_conclusions
-from raftmon.driver.analysis.verdict.attached import judge_recording
 from raftmon.driver.analysis.verdict.history_check import CheckConfig, check_history, check_run_problems, conclude_again
+from raftmon.driver.analysis.verdict.judge import judge
 from raftmon.driver.checkers.advice import what_to_do
 from raftmon.driver.checkers.base import Checker, Result, Valid, combine
 from raftmon.driver.checkers.linearizability.models import MODELS
@@ -156,7 +156,7 @@ def main(arguments: argparse.Namespace) -> int:
             return _check_file(unpack(path, Path(folder)).path, arguments, str(path))
     if path.is_dir() and Recording.open(path).is_attached and not any(path.glob("history.*")):
         return _check_recording(path, arguments)
-    if path.is_dir() and not any(path.glob("history.*")) and (problems := check_run_problems(RunFolder(path))):
+    if path.is_dir() and not any(path.glob("history.*")) and (problems := check_run_problems(Recording.open(path))):
         return _report_unstarted_run(path, problems, arguments)
     if path.is_dir() and not is_history_folder(path):
         if arguments.html is not None:
@@ -180,7 +180,7 @@ def _check_recording(path: Path, arguments: argparse.Namespace) -> int:
     if arguments.checker or arguments.html is not None:
         raise InputError(f"{path} has Raft messages and no history of clients: leave out --checker, --model and --html")
 
-    results = judge_recording(RunFolder(path))
+    results = judge(Recording.open(path))
     if arguments.json:
         print(_format_json({"file": str(path), **format_results(results)}))
     else:
@@ -333,8 +333,10 @@ def _check_history(history: History, arguments: argparse.Namespace) -> list[Resu
         trusted=arguments.trust,
     )
     check = check_history(history, config, lambda name: progress(f"checking ({name})", limit_s=config.timeout_s))
-    _report_ignored(_find_ignored_on_history(arguments, check.checkers), combine(check.history_results))
-    return check.history_results + check.run_results
+    names = {checker.name for checker in check.checkers}
+    verdict_on_history = combine(result for result in check.results if result.checker in names)
+    _report_ignored(_find_ignored_on_history(arguments, check.checkers), verdict_on_history)
+    return check.results
 
 
 def _check_folder(folder: Path, arguments: argparse.Namespace) -> int:
@@ -443,7 +445,7 @@ def _find_ignored_on_history(arguments: argparse.Namespace, checkers: Sequence[C
     ignored = {option: "it applies to captures, and this is a history" for option, value in given.items() if value}
 
     has_levels = any(isinstance(checker, Understanding) and "level" in checker.kind.options for checker in checkers)
-    if arguments.level not in _DEFAULT_LEVELS and not has_levels:
+    if arguments.level not in _DEFAULT_LEVELS and checkers and not has_levels:
         ignored["--level"] = f"the checker {checkers[-1].name} has no levels"
     return ignored
 

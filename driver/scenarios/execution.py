@@ -11,7 +11,7 @@ import msgspec
 
 from raftmon.adapters.registry import with_servers
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
-from raftmon.driver.analysis.verdict.judge import explain_run
+from raftmon.driver.analysis.verdict.explanations import explain_run
 from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, Play
@@ -20,7 +20,7 @@ from raftmon.driver.scenarios.scenario import CouldNotSetUp
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import Explanation, Results, ScenarioRow
+from raftmon.driver.storage.results import Explanation, Results, RunFacts, ScenarioRow
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.reading import open_if_readable
@@ -65,6 +65,7 @@ class ScenarioExecution:
         self.scenario = loaded.scenario
         self.request = request
         self._loaded = loaded
+        self._judged_facts = RunFacts()
 
     def run(self) -> AttemptResult:
         """Make the attempt. Raises InputError if the scenario asks for an impossible cluster."""
@@ -97,6 +98,7 @@ class ScenarioExecution:
             stage = Stage(self.scenario, run, self._loaded.folder, on_control=self.request.is_control)
             with contextlib.closing(stage):
                 ending = call_play(self._loaded.play, stage)
+        self._judged_facts = stage.judged_facts
 
         # raftmon's own scenarios wait for each condition that they need, and keep further rules as guards.
         is_users = self._loaded.folder is not None
@@ -153,8 +155,10 @@ class ScenarioExecution:
         """Add the explanations of a reproduced bug to ``result``, save ``results.json``, and clean up the folder."""
         explanations: list[Explanation] = []
         if result["outcome"] == AttemptOutcome.SHOWN:
+            recording = Recording(folder)
+            recording.facts = self._judged_facts
             with contextlib.suppress(RaftmonError):  # its anomalies may be neither in the history nor on the wire
-                explanations = explain_run(folder)
+                explanations = explain_run(recording)
         result["blame"] = [explanation.blame for explanation in explanations]
         with open_if_readable(folder.path) as wire:
             result["forged"] = [sentence for (sentence,) in wire.execute(_FORGED)] if wire else []
@@ -162,6 +166,8 @@ class ScenarioExecution:
 
         scenario = self.scenario
         about = {"name": scenario.name, "title": scenario.title, "needs": scenario.needs, "sources": scenario.sources}
-        save_results(folder, Results(scenario=msgspec.convert(about | result, ScenarioRow), explanations=explanations))
+        row = msgspec.convert(about | result, ScenarioRow)
+        # With the facts, ``raftmon check`` finds what ``stage.broken`` found about the nodes.
+        save_results(folder, Results(**self._judged_facts.list_facts(), scenario=row, explanations=explanations))
         # Remove the nodes' data unless it is evidence. Three nodes of etcd leave 370 MB, most of it zeros.
         tidy(folder, valid=result["outcome"] == AttemptOutcome.NOT_SHOWN, keep=False)

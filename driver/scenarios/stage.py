@@ -13,18 +13,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members, Native
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
-from raftmon.driver.analysis.applications.verdict import check_applications
 from raftmon.driver.analysis.results.statistics import outages
+from raftmon.driver.analysis.verdict.checks import Kind, list_checks, run_checks
 from raftmon.driver.analysis.verdict.experiment import describe_failure, describe_unmet_fault
-from raftmon.driver.analysis.verdict.final_reads import ABOUT_NODES
-from raftmon.driver.analysis.verdict.judge import check_history, check_nodes, run_checkers
-from raftmon.driver.analysis.verdict.wire import Invariants, new_violations
-from raftmon.driver.checkers.base import ABOUT_APPLICATIONS, Result, Valid, combine
+from raftmon.driver.analysis.verdict.history import choose_checkers
+from raftmon.driver.analysis.verdict.wire import new_violations
+from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, Checker, Result, Valid, combine
 from raftmon.driver.checkers.registry import checker_kinds
-from raftmon.driver.checkers.selection import checkers_for
-from raftmon.driver.checkers.stores_agree import StoresAgree
-from raftmon.driver.checkers.wire.checker import Wire
-from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.cluster.health import has_lasting_rules
 from raftmon.driver.run.faults.base import Effect, Unavailable
@@ -34,6 +29,7 @@ from raftmon.driver.run.faults.schedule import with_whole_paths
 from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import LoadSpec
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
+from raftmon.driver.storage.config import update_settings
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.testing.clients_fixture import TestClients
@@ -75,6 +71,7 @@ class Stage:
         self.cluster = TestCluster(run)
         self.monitor = TestMonitor(self.cluster)
         self.clients = TestClients(self.cluster)
+        self.judged_facts = RunFacts()  # those that ``broken`` saw last
         self._scenario_folder = folder
         self._last_output_by_node: dict[str, str] = {}
 
@@ -118,8 +115,13 @@ class Stage:
 
     def judge(self, workload: str | None = None) -> list[Result]:
         """Check the history so far, and return the results of the workload's checkers."""
-        name = workload or self.scenario.workload
-        return check_history(self.inner.folder, name)
+        recording = self._record_workload(workload)
+        return run_checks(recording, choose_checkers(recording, trusted=True), only=[Kind.HISTORY]).results
+
+    def _record_workload(self, workload: str | None) -> Recording:
+        """Return the recording so far. It names the workload, so that ``raftmon check`` uses the same checkers."""
+        update_settings(self.inner.folder, workload=workload or self.scenario.workload)
+        return Recording.so_far(self.inner.folder, RunFacts())
 
     def violation(self, invariant: str | None = None) -> str | None:
         """Return a description of the first message that violated this rule of Raft (default: any rule), or None."""
@@ -198,22 +200,22 @@ class Stage:
         If no fault is in force, ``recovery`` waits until all nodes serve. If you name it, your rules are lifted
         meanwhile. Raises InputError for an unknown name.
         """
-        inner = self.inner
-        folder = inner.folder
-        name = workload or self.scenario.workload
+        folder = self.inner.folder
         folder.history.touch()  # there may have been no operation
-        _require_known(checkers, name, read_history(folder.path))
-        facts = self._observe_nodes(waits=RECOVERY in checkers or not checkers, lifts=RECOVERY in checkers)
-        caught_up(folder.path)
+        of_history = choose_checkers(self._record_workload(workload), trusted=True)
+        _require_known(checkers, of_history)
 
-        history = complete_facts(folder, facts)
-        results = run_checkers(folder, history, name, inner.topology.node_names(), trusted=True, live=True)
-        results += check_nodes(folder, history, facts, inner.read_counters(), Recording(folder).log)
-        results += check_applications(Recording(folder))
+        facts = self.judged_facts = self._observe_nodes(
+            waits=RECOVERY in checkers or not checkers, lifts=RECOVERY in checkers
+        )
+        caught_up(folder.path)
+        complete_facts(folder, facts)
+
+        recording = Recording.so_far(folder, facts, self.inner.read_counters())
+        results = run_checks(recording, of_history, only=checkers and (ASSUMPTIONS_NAME, *checkers)).results
         if combine(results) is not Valid.NO:  # a broken assumption voids the findings
             return None
-        selected = [result for result in results if not checkers or result.checker in checkers]
-        return next((result.sentence for result in selected if result.valid is Valid.NO), None)
+        return next(result.sentence for result in results if result.valid is Valid.NO)
 
     def _observe_nodes(self, *, waits: bool, lifts: bool) -> RunFacts:
         """Return the facts so far, and record the hashes of the nodes' data."""
@@ -417,10 +419,9 @@ class Stage:
         return self.cluster.nodes
 
 
-def _require_known(names: Sequence[str], workload: str, history: History) -> None:
+def _require_known(names: Sequence[str], of_history: Sequence[Checker]) -> None:
     """Raise InputError unless each name is that of a check. A misspelt one could never be broken."""
-    of_workload = [checker.name for checker in checkers_for(workload, history, trusted=True)]
-    of_runs = [*of_workload, Invariants.name, Wire.name, StoresAgree.name, *ABOUT_NODES, *ABOUT_APPLICATIONS]
+    of_runs = [check.name for check in list_checks(of_history) if check.kind is not Kind.RUN]
     for name in names:
         if name not in of_runs and name not in checker_kinds():
             raise InputError(f"stage.broken: unknown check {name!r} (available: {', '.join(of_runs)})")

@@ -141,7 +141,6 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     # The test, scenario or experiment that steered the run.
     test: RepeatCommand | None = None
     thorough: bool = False
-    unrecorded_keys: tuple[str, ...] = ()
     scenario: str | None = None
     where: str = ""
     """The file or the name from which the scenario was loaded."""

@@ -71,6 +71,7 @@ class Recording:
         self.has_folder = folder is not NO_FOLDER
         self.has_own_messages = database is None
         self.database = database or folder.messages
+        self.is_live = False
         self._capture = capture
         self._given_names = names or {}
 
@@ -80,6 +81,15 @@ class Recording:
         if not path.is_file():
             return cls(RunFolder(path))
         return cls(RunFolder(path.parent) if (path.parent / CONFIG).exists() else NO_FOLDER, database=path)
+
+    @classmethod
+    def so_far(cls, folder: RunFolder, facts: RunFacts, counters: Counters | None = None) -> Recording:
+        """Return the recording of a run that goes on. Its ``facts`` and its monitor's ``counters`` are in no file."""
+        recording = cls(folder)
+        recording.is_live = True
+        recording.facts = facts
+        recording.counters = counters or Counters()
+        return recording
 
     @cached_property
     def config(self) -> Config:
@@ -186,7 +196,9 @@ class Recording:
         from raftmon.driver.histories.readers.formats import read_history
 
         self.check_history_was_shared()
-        return read_history(self.folder.path) if self.has_folder else History(())
+        if not self.has_folder or (self.is_attached and not self.folder.history.exists()):
+            return History(())
+        return read_history(self.folder.path)
 
     def check_history_was_shared(self) -> None:
         """Raise InputError if this is the export of a run whose history is private."""

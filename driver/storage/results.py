@@ -79,6 +79,16 @@ class ConnectionWaitRow(Struct, frozen=True):
     is_outage: bool  # meanwhile no host had a reply or a working connection
 
 
+class Liberties(Struct, kw_only=True):
+    """What a test did that a run never does. ``analysis/verdict/liberties.py`` says what follows for the checks."""
+
+    ran_workload: bool = False  # clients worked until their final reads
+    has_failed: bool = False  # the test's own code did not pass
+    given_rules: list[str] = []  # the names of the rules that came from the command line, and not from the test
+    undone_periods_ns: list[tuple[int, int]] = []  # from a backup to its restore
+    forced_ns: int = 0  # when a node first started with one of the adapter's ``forcing_flags``
+
+
 class RunFacts(Struct, kw_only=True):
     """What only the live run can observe. The facts are saved however the run ends. None: it did not get that far."""
 
@@ -100,6 +110,10 @@ class RunFacts(Struct, kw_only=True):
     connection_waits: list[ConnectionWaitRow] = []
     out_of_space: bool = False  # a nearly full disk ended the work early
     requires_acts: bool = False  # a named fault or a given rule that met nothing makes the run *unknown*
+    liberties: Liberties | None = None  # only the run of a test has them
+    unrecorded_keys: list[str] = []  # keys, as text, that a client changed whose calls are not in the history
+    doubtful_keys: list[str] = []  # keys that such a client may have changed
+    settled_checks: list[str] = []  # those whose evidence is not in the recording, so that only a stored result counts
 
     @property
     def stayed_down(self) -> list[ExitRow]:

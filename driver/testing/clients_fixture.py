@@ -9,12 +9,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from raftmon.adapters.hooks import hooks
+from raftmon.driver.analysis.results.conclusions import RUN
 from raftmon.driver.analysis.results.outages import read_incidents
+from raftmon.driver.analysis.verdict.checks import Kind, run_checks
 from raftmon.driver.analysis.verdict.documented import has_stale_reads
-from raftmon.driver.analysis.verdict.final_reads import last_reads_result
-from raftmon.driver.analysis.verdict.judge import check_history
-from raftmon.driver.analysis.verdict.stores import stores_result
-from raftmon.driver.checkers.base import TEST_NAME, Result, Valid, combine
+from raftmon.driver.analysis.verdict.history import choose_checkers
+from raftmon.driver.checkers.base import LAST_READS_NAME, Result, Valid, combine
+from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.outages import OUTAGE_MS
 from raftmon.driver.histories.readers.formats import read_history
@@ -32,7 +33,6 @@ from raftmon.driver.testing.judging import complete_facts
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.unrecorded import account_for_unrecorded
 from raftmon.driver.workloads.registry import omit_missing_cas
-from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.waiting import eventually, until
 
@@ -104,7 +104,7 @@ class TestClients:
             # The new leader may have answered the read that went through the deposed one.
             until(self._has_at_most_one_leader, _RECONNECT_S, _POLL_S)
         run.read_back(load)
-        activity.ran_workload = True
+        activity.liberties.ran_workload = True
 
     def _has_at_most_one_leader(self) -> bool:
         statuses = self._cluster.inner.statuses(_STATUS_S).values()
@@ -160,14 +160,11 @@ class TestHistory:
         if workload_name != "register":  # the default must not replace the checkers that the history selects
             activity.workload = activity.workload or workload_name
 
-        unrecorded = account_for_unrecorded(folder, activity, live=True)
         facts = RunFacts(final_reads=self._cluster.run.facts.final_reads)
-        results = check_history(folder, workload_name) + last_reads_result(
-            read_history(folder.path), facts, (), Counters()
-        )
-        if unrecorded.doubtful:
-            results.append(Result(Valid.UNKNOWN, TEST_NAME, f"unknown: {unrecorded.describe_doubtful()}"))
-        return results
+        account_for_unrecorded(folder, activity, facts, live=True)
+        recording = Recording.so_far(folder, facts)
+        checkers = choose_checkers(recording, workload_name, trusted=True)
+        return run_checks(recording, checkers, only=(Kind.HISTORY, LAST_READS_NAME, RUN)).results
 
     def assert_valid(self, workload_name: str = "register") -> None:
         """Raise AssertionError with the checkers' messages unless the verdict is *valid*."""
@@ -186,7 +183,7 @@ class TestHistory:
         """
         inner = self._cluster.inner
         self._cluster.run.compare_stores(timeout_s)
-        results = stores_result(inner.folder, inner.topology.node_names())
+        results = run_checks(Recording.so_far(inner.folder, RunFacts()), (), only=[StoresAgree.name]).results
         if not results:
             raise RaftmonError(f"{inner.system} has no hash of its stores that could be compared")
         assert combine(results) is Valid.YES, "\n".join(result.sentence for result in results)

@@ -45,7 +45,7 @@ from raftmon.driver.run.faults.steps import CutStep
 from raftmon.driver.run.run import Run
 from raftmon.driver.storage.fault_record import FaultOwner, FaultRecord
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import KnownBugRow
+from raftmon.driver.storage.results import KnownBugRow, Liberties
 from raftmon.driver.testing.blocks import ActiveFault, block
 from raftmon.driver.testing.callers import Place, find_caller
 from raftmon.driver.testing.client_host import find_client_host, keep_on_host, on_host, on_router, stays_on_router
@@ -70,26 +70,21 @@ from raftmon.setup.util.waiting import NotInTime, eventually
 class Activity:
     """What tests did with a cluster, as far as the verdict depends on it.
 
-    ``workload`` names the checkers of the history. ``ran_workload`` is whether clients worked until their final reads.
-    ``failed`` is whether a test failed by itself. From ``program_since_ns`` on, a program or library of the test could
-    reach the nodes. ``has_outside_backup`` is whether the nodes got data that the test has not written.
-    ``given_rules`` are the names of the rules that come from the command line, and not from a test.
-    ``ending_bug`` has cut the last test short. The checkers ``required_checks`` count even with ``judge=False``.
+    ``workload`` names the checkers of the history, and ``liberties`` go into the run's facts. From ``program_since_ns``
+    on, a program or library of the test could reach the nodes. ``has_outside_backup`` is whether the nodes got data
+    that the test has not written. ``ending_bug`` has cut the last test short. The checks ``required_checks`` count
+    even with ``judge=False``.
     """
 
     began_ns: int
     faults: list[FaultRecord] = field(default_factory=list)
     workload: str = ""
-    ran_workload: bool = False
+    liberties: Liberties = field(default_factory=Liberties)
     plain_writes: PlainWrites = field(default_factory=PlainWrites)
     program_since_ns: int | None = None
     has_outside_backup: bool = False
     known_bugs: dict[str, KnownBugRow] = field(default_factory=dict)  # that the server has shown, by name
-    failed: bool = False
-    given_rules: set[str] = field(default_factory=set)
     warnings: RunWarnings = field(default_factory=RunWarnings)
-    undone_periods_ns: list[tuple[int, int]] = field(default_factory=list)  # from a backup to its restore
-    forced_ns: int = 0  # when a node first started with one of the ``forcing_flags``
     ending_bug: KnownBug | None = None
     required_checks: set[str] = field(default_factory=set)
 
@@ -481,7 +476,8 @@ class TestCluster:
             raise InputError(f"cluster.start: flags are only for a node that is down, which {node} is not")
         self.spent = True
         if any(flag.lstrip("-").removesuffix("=true") in hooks(self.inner.adapter).forcing_flags for flag in flags):
-            self.activity.forced_ns = self.activity.forced_ns or time.monotonic_ns()
+            liberties = self.activity.liberties
+            liberties.forced_ns = liberties.forced_ns or time.monotonic_ns()
         self.inner.start_once_with(node, flags)
 
     def restart(self, *nodes: Names, graceful: bool = False, peers: Peers | None = None) -> None:
@@ -516,7 +512,7 @@ class TestCluster:
             self._clients.popitem()[1].close()
         self.inner.restore(path, shlex.split(flags) if isinstance(flags, str) else flags)
         self._down_as.clear()
-        self.activity.undone_periods_ns.append((self._backups_ns.get(path, 0), time.monotonic_ns()))
+        self.activity.liberties.undone_periods_ns.append((self._backups_ns.get(path, 0), time.monotonic_ns()))
         self.activity.has_outside_backup |= path not in self._backups_ns
         self.inner.wait_ready(nodes=self.inner.topology.nodes)
         self.inner.inspect_restored()

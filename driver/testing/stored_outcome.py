@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -15,7 +14,7 @@ from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, TestRow
 from raftmon.driver.storage.results_writer import save_results
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.run_folder import FACTS, RunFolder
 from raftmon.driver.testing.kept_runs import keep_for_good
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import OwnOutcome, Summary, gravest
@@ -27,9 +26,9 @@ _INTROSPECTION = re.compile(r" \+ +(where|and) .* object at 0x")
 
 
 def make_test_row(
-    test: pytest.Item | pytest.Module, own: OwnOutcome, ending: Ending, left_out: Sequence[str] | None
+    test: pytest.Item | pytest.Module, own: OwnOutcome, ending: Ending, checked: TestRow | None
 ) -> TestRow:
-    """Return the record of a test. ``left_out`` are the checkers that cannot judge it, or None if none can."""
+    """Return the record of a test. ``checked`` is what its run's verdict has of it, or None without a verdict."""
     finding, *evidence = own.message.splitlines() or [""]
     return TestRow(
         name=test.name,
@@ -40,14 +39,15 @@ def make_test_row(
         statement=statement_of(test),
         finding=finding,
         evidence=[line for line in evidence if not _INTROSPECTION.match(line)],
-        is_checked=left_out is not None,
-        left_out=sorted(left_out or ()),
+        is_checked=checked is not None and checked.is_checked,
+        left_out=checked.left_out if checked else [],
     )
 
 
 def save_outcome(folder: RunFolder, results: Results, test: TestRow, *, with_report: bool) -> None:
     """Save a run's results with the outcome of its test."""
     save_results(folder, add_test(results, test))
+    (folder.path / FACTS).unlink(missing_ok=True)  # else ``raftmon check`` would judge the run again
     if with_report:
         with contextlib.suppress(RaftmonError):
             write_report(Recording(folder))
@@ -74,8 +74,7 @@ def complete_run(run: Path, test: pytest.Item, summary: Summary, *, was_broken_o
         folder.withdraw()
         tidy(folder, valid=False, keep=True)
         results = Results(error=summary.messages[-1].partition("\n")[0])
-    left_out = stored.left_out if stored is not None and stored.is_checked else None
-    save_outcome(folder, results, make_test_row(test, summary.decisive, summary.ending, left_out), with_report=True)
+    save_outcome(folder, results, make_test_row(test, summary.decisive, summary.ending, stored), with_report=True)
     folder.hand_over()
 
 

@@ -10,7 +10,6 @@ import contextlib
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from raftmon.driver.analysis.verdict.spellings import RespelledKeys
 from raftmon.driver.analysis.verdict.wire import is_described, operation_effects, unsaid_operations, workload_text
@@ -18,9 +17,8 @@ from raftmon.driver.checkers.wire.checker import Wire, same_text, written_value
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.quantities import enumerated
-from raftmon.driver.storage.config import update_config
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.monitor.raft.database.reading import open_messages
@@ -28,46 +26,19 @@ from raftmon.monitor.raft.message import CONDITIONAL, WRITE
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import RaftmonError
 
-_SHOWN_KEYS = 5
-_ADVICE = "write with cluster.recorded, or give the other writer its own keys"
 _FIRST_SENT = """
     SELECT operation, key, value, value_size, min(time_ns) FROM entries JOIN messages ON messages.id = message
     WHERE key != '' GROUP BY grp, entries.log_index, entries.term, part, operation, key
 """
 
 
-class Unrecorded(NamedTuple):
-    """The keys that are left out. Another client has changed the ``certain`` ones, and may have the ``doubtful``."""
-
-    certain: set[str]
-    doubtful: set[str]
-
-    def describe_certain(self) -> str:
-        """Return the warning about the ``certain`` keys."""
-        return f"the history of {_name(self.certain)} was not checked, because of a write that it lacks: {_ADVICE}"
-
-    def describe_doubtful(self) -> str:
-        """Return why the ``doubtful`` keys make the verdict unknown."""
-        return (
-            f"no recorded client wrote a value that was read from {_name(self.doubtful)}, and the messages do not show "
-            f"whether a program of the test did: {_ADVICE}"
-        )
-
-
-def _name(keys: set[str]) -> str:
-    names = [repr(key) for key in sorted(keys)]
-    if len(names) > _SHOWN_KEYS:
-        names[_SHOWN_KEYS:] = [f"{len(names) - _SHOWN_KEYS:,} more"]
-    return enumerated(names)
-
-
-def account_for_unrecorded(folder: RunFolder, activity: Activity, *, live: bool = False) -> Unrecorded:
-    """Add the plain clients' writes of recorded keys to the history. Save and return the keys that still lack writes.
+def account_for_unrecorded(folder: RunFolder, activity: Activity, facts: RunFacts, *, live: bool = False) -> None:
+    """Add the plain clients' writes of recorded keys to the history, and the keys that still lack writes to ``facts``.
 
     ``live`` is whether the cluster still runs.
     """
     if not folder.history.exists():
-        return Unrecorded(set(), set())
+        return
     history = read_history(folder.path)
     keys = {same_text(operation.key) for operation in history} - {None}
     has_registers = history.functions() <= Wire.functions and activity.workload in ("", "register")
@@ -86,9 +57,8 @@ def account_for_unrecorded(folder: RunFolder, activity: Activity, *, live: bool 
         if has_registers and not is_log_read:
             doubtful = {same_text(operation.key) for operation in _find_unexplained(history)} - certain
 
-    if certain or doubtful or Recording(folder).config.unrecorded_keys:
-        update_config(folder, unrecorded_keys=sorted(certain | doubtful))
-    return Unrecorded(certain, doubtful)
+    facts.unrecorded_keys = sorted(certain)
+    facts.doubtful_keys = sorted(doubtful)
 
 
 def _find_unexplained(history: History) -> Iterator[Operation]:

@@ -14,18 +14,23 @@ _SHOWN = 3
 _ENDS = (EventKind.EXITED, EventKind.FAILED, EventKind.KILLED, EventKind.STOPPED, EventKind.TIMED_OUT)
 
 
-def check_applications(recording: Recording) -> list[Result]:
-    """Return the results for the applications of a run, or none if it had no application."""
-    events = recording.applications
-    if not events:
+def check_application_exits(recording: Recording) -> list[Result]:
+    """Return whether the programs of a run ended well, or nothing if it had no application."""
+    if not recording.applications:
         return []
-    if any(event.kind in (EventKind.HOLDER, EventKind.RELEASED, EventKind.UNREAD) for event in events):
-        return [check_exits(events), check_holders(events)]
+    result = check_exits(recording.applications)
+    if result.valid is Valid.YES and not _reports_holders(recording.applications):
+        result.text += "; it reported no holder, so its locks and elections were not checked"
+    return [result]
 
-    exits = check_exits(events)
-    if exits.valid is Valid.YES:
-        exits.text += "; it reported no holder, so its locks and elections were not checked"
-    return [exits]
+
+def check_application_holders(recording: Recording) -> list[Result]:
+    """Return whether each lock had one holder at a time, or nothing if no program reported a holder."""
+    return [check_holders(recording.applications)] if _reports_holders(recording.applications) else []
+
+
+def _reports_holders(events: Sequence[ApplicationEvent]) -> bool:
+    return any(event.kind in (EventKind.HOLDER, EventKind.RELEASED, EventKind.UNREAD) for event in events)
 
 
 def check_exits(events: Sequence[ApplicationEvent]) -> Result:

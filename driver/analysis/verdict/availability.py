@@ -2,25 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
+from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
+from raftmon.driver.analysis.results.conclusions import RUN
 from raftmon.driver.analysis.results.rule_outcomes import (
     select_user_rules,
 )
 from raftmon.driver.analysis.results.statistics import (
     work_ended_ns,
 )
-from raftmon.driver.analysis.verdict.final_reads import (
-    ABOUT_NODES,
-)
-from raftmon.driver.analysis.verdict.wire import Invariants
 from raftmon.driver.checkers.availability.checker import Availability, FaultWindow, measure_quorum_loss_ms
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns, list_node_acts, rule_windows
-from raftmon.driver.checkers.base import Result
-from raftmon.driver.storage.results import OutageRow, RunFacts
-from raftmon.monitor.stored_counters import Counters
-from raftmon.setup.util.run_log import RunLog
+from raftmon.driver.checkers.base import ABOUT_APPLICATIONS, INVARIANTS_NAME, Result
+from raftmon.driver.checkers.runner import check_safely
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import Results, RunFacts
+
+_NOT_ABOUT_CLIENTS = (INVARIANTS_NAME, RECOVERY, MAJORITY, RUN, *ABOUT_APPLICATIONS)
+"""The checks that say nothing about the consistency of what clients observed."""
 
 
 def fault_windows(faults: Sequence[dict[str, Any]]) -> list[FaultWindow]:
@@ -32,30 +33,25 @@ def fault_windows(faults: Sequence[dict[str, Any]]) -> list[FaultWindow]:
     ]
 
 
-def make_availability(
-    results: Sequence[Result],
-    facts: RunFacts,
-    counters: Counters,
-    outages: Sequence[OutageRow],
-    disturbed: Sequence[str],
-    quorum_lost_ms: float,
-    log: RunLog,
-) -> Availability:
-    """Return the checker of availability. What rules did to links and nodes counts as a fault."""
-    # Invariants and the results about nodes concern the servers. The others concern what clients observed.
-    consistency = [result for result in results if result.checker not in (Invariants.name, *ABOUT_NODES)]
+def measure_availability(recording: Recording, measured: Results, results: Sequence[Result]) -> Result:
+    """Return how the cluster served, given its ``measured`` outages and the ``results`` of the checks.
+
+    What rules did to links and nodes counts as a fault.
+    """
+    facts, counters = recording.facts, recording.counters
     cutting = rule_windows(counters, facts.began_ns, facts.ended_ns, lasting_cuts=True)
-    longest_outage_ms = max((outage.ms for outage in outages), default=0.0)
-    return Availability(
-        fault_windows([*facts.faults, *cutting, *list_node_acts(counters, facts.ended_ns, log.downtimes)]),
-        consistency,
+    longest_outage_ms = max((outage.ms for outage in measured.outages), default=0.0)
+    checker = Availability(
+        fault_windows([*facts.faults, *cutting, *list_node_acts(counters, facts.ended_ns, recording.log.downtimes)]),
+        [result for result in results if result.checker not in _NOT_ABOUT_CLIENTS],
         outage_ms=None if facts.ended_ns is None else longest_outage_ms,
-        outage_at_least=any(outage.at_least for outage in outages),
-        disturbed=disturbed,
+        outage_at_least=any(outage.at_least for outage in measured.outages),
+        disturbed=measured.disturbed,
         rules=[name for name, counts in select_user_rules(counters).items() if counts.hits],
-        quorum_lost_ms=quorum_lost_ms,
+        quorum_lost_ms=_measure_time_without_quorum_ms(recording),
         waits_ms=_find_longest_waits(facts),
     )
+    return check_safely(checker, recording.history)
 
 
 def _find_longest_waits(facts: RunFacts) -> dict[str, float]:
@@ -67,11 +63,11 @@ def _find_longest_waits(facts: RunFacts) -> dict[str, float]:
     return waits_ms
 
 
-def measure_time_without_quorum_ms(log: RunLog, plan: Mapping[str, Any], facts: RunFacts) -> float:
+def _measure_time_without_quorum_ms(recording: Recording) -> float:
     """Return for how long no quorum was running while the clients worked."""
-    config = plan.get("config", {})
-    ended_ns = facts.ended_ns if config.get("programs") else work_ended_ns(config, facts)
+    facts, config = recording.facts, recording.config
+    ended_ns = facts.ended_ns if config.settings.programs else work_ended_ns(recording.folder.config, facts)
     if facts.began_ns is None or ended_ns is None:
         return 0.0
-    needs_majority = plan.get("needs_majority") is not False
-    return measure_quorum_loss_ms(log, plan.get("nodes") or (), facts.began_ns, ended_ns, needs_majority=needs_majority)
+    needs_majority = config.needs_majority is not False
+    return measure_quorum_loss_ms(recording.log, config.nodes, facts.began_ns, ended_ns, needs_majority=needs_majority)

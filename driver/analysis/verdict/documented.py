@@ -42,6 +42,13 @@ def has_stale_reads(system: str) -> bool:
     return promised is not None and promised.stale_reads
 
 
+def describe_stale_reads(system: str) -> str:
+    """Return where a system that ``has_stale_reads`` documents them."""
+    promised = _find_promise(system)
+    assert promised is not None
+    return f"stale reads are documented behaviour: {promised.source}"
+
+
 def allows_reads(system: str, history: History) -> bool:
     """Whether a system documents stale reads, and nothing else is wrong with this history of registers."""
     if not has_stale_reads(system):
@@ -69,7 +76,7 @@ def note_documented(system: str, history: History, explanations: Sequence[Explan
         return
 
     if any(row.checker == RegisterChecker().name for row in explanations) and allows_reads(system, history):
-        yield NoteRow(topic=DOCUMENTED, text=f"stale reads are documented behaviour: {promised.source}")
+        yield NoteRow(topic=DOCUMENTED, text=describe_stale_reads(system))
     titles = {bug.name: bug.title for row in explanations for bug in row.known_bugs}
     for name in promised.known_bugs:
         if name in titles:

@@ -25,6 +25,7 @@ from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.functions import MUTATING, STORING, TAKING, words
 from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History
 from raftmon.driver.quantities import counted
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.stored_counters import Counters
 
 FaultRow = Mapping[str, Any]
@@ -37,20 +38,20 @@ _ERROR_LENGTH = 200
 _ON_PROCESSES = ("pause", "kill", "stop", "restart")
 
 
-def check_experiment(
-    history: History, faults: Sequence[FaultRow], counters: Counters, *, requires_acts: bool = False
-) -> list[Result]:
-    """Return an *unknown* result with the causes if something requested did not happen, otherwise nothing.
+def check_experiment(recording: Recording) -> list[Result]:
+    """Return an *unknown* result with the causes if something requested did not happen, otherwise nothing."""
+    facts, counters = recording.facts, recording.counters
+    faults = facts.faults
+    requires_acts = facts.requires_acts or recording.is_attached
+    # Without a workload, a test may expect all its writes to fail.
+    requires_write = facts.liberties is None or facts.liberties.ran_workload
 
-    ``faults`` are ``FaultRecord.to_json``.
-    ``requires_acts`` is whether each named fault, and each rule that was given at the start, has to meet something.
-    """
     unmet = list(_find_unmet(faults, counters)) if requires_acts else []
     shortfalls = [
         *find_rule_shortfalls(counters),
         *_find_fault_shortfalls(faults, counters),
         *(unmet or _find_leader_shortfall(faults)),
-        *_find_write_shortfall(history),
+        *(_find_write_shortfall(recording.history) if requires_write else ()),
     ]
     if not shortfalls:
         return []
@@ -62,7 +63,7 @@ def check_experiment(
 
 
 def collect_warnings(faults: Sequence[FaultRow], counters: Counters, *, requires_acts: bool = False) -> list[str]:
-    """Return what lacked its full effect, and does not change the verdict. See ``check_experiment``."""
+    """Return what lacked its full effect, and does not change the verdict. ``RunFacts`` has ``requires_acts``."""
     idle_rules = describe_idle_rules(counters)
     if requires_acts:
         faults = [fault for fault in faults if not describe_unmet_fault(fault)]

@@ -10,32 +10,26 @@ from typing import Any
 
 import numpy as np
 
-from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
 from raftmon.driver.analysis.results.rule_outcomes import list_lasting_rules
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import LAST_READS_NAME, Result, Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outages import find_answered
-from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import FinalReads, RunFacts
-from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.stored_counters import Counters
-
-ABOUT_NODES = (RECOVERY, MAJORITY)
-"""The results that only the live run can determine."""
-
-
-def read_kept_results(folder: RunFolder, names: Sequence[str]) -> list[Result]:
-    """Return those of the named results that results.json has."""
-    kept = Recording(folder).results.checkers
-    return [Result.from_row(kept[name]) for name in names if name in kept]
-
 
 _LAST_READS_ADVICE = (
     "see why the nodes do not serve (nodes/NAME in the run's folder); if the system only needs longer to come back, "
     "let the faults end earlier"
 )
+
+
+def check_final_reads(recording: Recording) -> list[Result]:
+    """Return ``last_reads_result`` for a recording."""
+    facts, counters = recording.facts, recording.counters
+    timed_rules = rule_windows(counters, facts.began_ns, facts.ended_ns)
+    return last_reads_result(recording.history, facts, [*facts.faults, *timed_rules], counters)
 
 
 def last_reads_result(
@@ -93,15 +87,6 @@ def _is_silent_since_heal(history: History, faults: Sequence[Mapping[str, Any]])
         return False
     columns = history.columns
     return not np.any(find_answered(columns) & (columns.call_ns >= max(heals_ns)))
-
-
-def kept_last_reads(folder: RunFolder, history: History) -> list[Result]:
-    """Return ``last_reads_result`` for a run that is checked again."""
-    facts = Recording(folder).results
-    with DamageGuard("the final reads"):
-        faults = [*facts.faults, *facts.rule_windows]
-        return last_reads_result(history, facts, faults, Recording(folder).counters)
-    return []
 
 
 def describe_partial_reads(final: FinalReads) -> str | None:

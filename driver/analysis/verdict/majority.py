@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import sqlite3
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
@@ -10,10 +12,14 @@ from typing import Any, NamedTuple
 from msgspec import to_builtins
 
 from raftmon.driver.analysis.anomalies.evidence import MAJORITY
+from raftmon.driver.analysis.verdict.node_failures import find_first_removal_ns
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History
 from raftmon.driver.histories.operation import Operation
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.run_folder import CONFIG
 from raftmon.monitor.stored_counters import Counters
+from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.events import MemberChanged
 from raftmon.setup.util.run_log import RunLog
 
@@ -29,6 +35,20 @@ class Isolation(NamedTuple):
     node: str
     start_ns: int
     stop_ns: int
+
+
+def check_majority(recording: Recording) -> list[Result]:
+    """Return ``majority_result`` for a recording."""
+    plan = {**recording.folder.read(CONFIG), "began_ns": recording.facts.began_ns}
+    raft, removed_ns = _replicates_by_raft(recording), find_first_removal_ns(recording)
+    return majority_result(recording.history, plan, recording.counters, recording.log, raft=raft, removed_ns=removed_ns)
+
+
+def _replicates_by_raft(recording: Recording) -> bool:
+    with contextlib.suppress(RaftmonError, sqlite3.Error):
+        entries = "SELECT 1 FROM messages WHERE kind = 'MsgApp' AND entries > 0 LIMIT 1"
+        return recording.messages.execute(entries).fetchone() is not None
+    return False
 
 
 def majority_result(

@@ -14,21 +14,27 @@ if the machine may be the cause, the result is *unknown*.
 
 from __future__ import annotations
 
+import contextlib
 import math
 import signal
+import sqlite3
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES, UNCLEAR
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
+from raftmon.driver.analysis.anomalies.explain import tampered
 from raftmon.driver.analysis.faults import ActedFault, InForce, list_faults
 from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, list_lasting_rules
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import NEVER
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import ExitKind, ExitRow, RunFacts
+from raftmon.driver.storage.run_folder import CONFIG
 from raftmon.monitor.fidelity import Spoils, describe_drops, describe_starvation, find_disturbances
 from raftmon.monitor.stored_counters import Counters
+from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.limits import STOP_GRACE_S
 from raftmon.setup.util.events import MemberChanged, NodeDied, NodeStarted
 from raftmon.setup.util.mechanisms import Mechanism
@@ -55,6 +61,22 @@ class _Failure(NamedTuple):
     sentence: str
     doubt: str = ""
     is_disturbed: bool = False
+
+
+def check_recovery(recording: Recording) -> list[Result]:
+    """Return ``recovery_result`` for a recording."""
+    if recording.facts.running is None:
+        return []
+    plan, removed_ns = recording.folder.read(CONFIG), find_first_removal_ns(recording)
+    return recovery_result(recording.facts, plan, recording.counters, recording.log, tampered(recording), removed_ns)
+
+
+def find_first_removal_ns(recording: Recording) -> int:
+    """Return when an entry that removes a member was first sent, or NEVER. A user's own tool may have asked for it."""
+    query = "SELECT min(time_ns) FROM entries JOIN messages ON messages.id = message WHERE detail = 'remove_node'"
+    with contextlib.suppress(RaftmonError, sqlite3.Error):
+        return recording.messages.execute(query).fetchone()[0] or NEVER
+    return NEVER
 
 
 def recovery_result(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from rich.filesize import decimal
@@ -11,11 +11,16 @@ from raftmon.adapters.file_check import DOUBT_FILE
 from raftmon.driver.analysis.verdict.final_reads import (
     describe_partial_reads,
 )
+from raftmon.driver.analysis.verdict.liberties import LeftOut
 from raftmon.driver.analysis.verdict.wire import unread_wire
-from raftmon.driver.storage.results import NoteRow, RunFacts
+from raftmon.driver.checkers.base import TEST_NAME
+from raftmon.driver.quantities import enumerated
+from raftmon.driver.storage.results import NoteRow, Results, RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.stored_counters import Counters
 
+UNRECORDED_ADVICE = "write with cluster.recorded, or give the other writer its own keys"
+_SHOWN_KEYS = 5
 _MAX_UNDECODED_SHARE = 0.5
 """If more than this share of the bytes between nodes was not understood, the messages are called incomplete."""
 
@@ -51,3 +56,27 @@ def collect_notes(
     if raised := facts.clients.raised:
         text = f"operations have no known outcome where the adapter's client fails: {raised}"
         yield NoteRow(topic="history", text=text)
+
+
+def tell_liberties(results: Results, left_out: Mapping[str, LeftOut]) -> None:
+    """Add a note for each liberty of a test that left something out, and a warning if that may surprise."""
+    if results.unrecorded_keys:
+        keys = name_keys(results.unrecorded_keys)
+        text = f"the history of {keys} was not checked, because of a write that it lacks: {UNRECORDED_ADVICE}"
+        results.notes.append(NoteRow(topic=TEST_NAME, text=text))
+        results.warnings.append(text)
+
+    for why, topic in dict.fromkeys((each.why, each.topic) for each in left_out.values() if each.why):
+        findings = {name: each.finding for name, each in sorted(left_out.items()) if each.why == why and each.finding}
+        text = f"{why}: {', '.join(findings)}" if findings else why
+        results.notes.append(NoteRow(topic=topic, text=text))
+        if topic == TEST_NAME:
+            results.warnings.append(f"{text}. They found: {'; '.join(findings.values())}" if findings else text)
+
+
+def name_keys(keys: Sequence[str]) -> str:
+    """Return the first keys, and the number of the others."""
+    names = [repr(key) for key in keys]
+    if len(names) > _SHOWN_KEYS:
+        names[_SHOWN_KEYS:] = [f"{len(names) - _SHOWN_KEYS:,} more"]
+    return enumerated(names)

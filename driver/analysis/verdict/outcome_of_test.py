@@ -5,13 +5,22 @@ What a test asserts cannot be repeated from the recording, so it is stored, and 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from msgspec import structs
 
 from raftmon.driver.checkers.base import TEST_NAME, Result, Valid, combine
 from raftmon.driver.quantities import enumerated
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Explanation, Results, TestRow
+
+
+def check_test(recording: Recording) -> list[Result]:
+    """Return the outcome of the run's test, if it had one."""
+    if recording.results.test is not None:
+        return [result_of_test(recording.results.test)]
+    if recording.facts.liberties is None:
+        return []
+    # The outcome depends on the verdict, so ``add_test`` replaces this. A test can pass if no other check applies.
+    return [Result(Valid.YES, TEST_NAME, "valid: the test has ended")]
 
 
 def result_of_test(test: TestRow) -> Result:
@@ -68,16 +77,6 @@ def explain_test(test: TestRow | None) -> list[Explanation]:
         messages=evidence,
     )
     return [explanation]
-
-
-def counts_in_test(checker: str, test: TestRow | None) -> bool:
-    """Whether a checker can judge the run of this test. All can if the run is not a test's."""
-    return test is None or (test.is_checked and checker not in test.left_out)
-
-
-def select_results(results: Iterable[Result], test: TestRow | None) -> list[Result]:
-    """Return the results that count in the run of this test."""
-    return [result for result in results if counts_in_test(result.checker, test)]
 
 
 def add_test(results: Results, test: TestRow) -> Results:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.stores_agree import StoresAgree
@@ -13,16 +11,16 @@ from raftmon.driver.storage.run_folder import STORES, RunFolder
 from raftmon.setup.util.events import MemberChanged
 
 
-def stores_result(folder: RunFolder, nodes: Sequence[str]) -> list[Result]:
+def check_stores(recording: Recording) -> list[Result]:
     """Return the result for the hashes of the nodes' stores. Empty if they were not requested.
 
-    Each of the first ``nodes`` must have responded. One whose membership has changed must only if it was asked.
+    Each of the first nodes must have responded. One whose membership has changed must only if it was asked.
     """
-    path = folder.path / STORES
+    path = recording.folder.path / STORES
     if not path.exists():
         return []
-    changed = {change.node for change in Recording(folder).log.select(MemberChanged)}
-    return [check_safely(StoresAgree(set(nodes) - changed), read_history(path))]
+    changed = {change.node for change in recording.log.select(MemberChanged)}
+    return [check_safely(StoresAgree(set(recording.config.nodes) - changed), read_history(path))]
 
 
 def store_words(folder: RunFolder) -> dict[str, str]:

@@ -15,8 +15,10 @@ import orjson
 from rich.filesize import decimal
 
 from raftmon.adapters.registry import SYSTEMS
+from raftmon.driver.analysis.results.live_warnings import NO_PACKETS
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.analysis.verdict.final_log import find_final_terms
+from raftmon.driver.analysis.verdict.history import get_workload, has_only_traffic, select_recorded_keys
 from raftmon.driver.analysis.verdict.log_gaps import find_log_gaps
 from raftmon.driver.analysis.verdict.spellings import LongValues, RespelledKeys
 from raftmon.driver.checkers.base import INVARIANTS_NAME, Result, Valid
@@ -28,12 +30,12 @@ from raftmon.driver.histories.byte_text import RECORDED_BYTES, recorded_text, wi
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.workloads.base import hooks
 from raftmon.driver.workloads.registry import parameters_of
 from raftmon.driver.workloads.registry import workload as make_workload
 from raftmon.driver.workloads.values import UniformWorkload
 from raftmon.monitor.fidelity import has_gaps
+from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.raft.checks import (
     count_occasions,
     describe_coverage,
@@ -460,32 +462,56 @@ def unread_wire(counters: Counters, system: str, nodes: object = None) -> str | 
     )
 
 
-def wire_results(folder: RunFolder, history: History, workload: str, *, live: bool = False) -> list[Result]:
-    """Return the results for the recorded messages. Empty if nothing was decoded.
+def check_invariants(recording: Recording) -> list[Result]:
+    """Return whether the messages keep Raft's rules. Empty if none was decoded, unless nothing else was recorded."""
+    counters = recording.counters
+    if not _has_decoded_messages(recording):
+        if not counters or not has_only_traffic(recording):
+            return []
+        why = _explain_missing_messages(counters, recording.monitor_config.decode)
+        return [Result(Valid.UNKNOWN, INVARIANTS_NAME, f"unknown: {why}")]
 
-    They are compared with the clients' operations for registers, reads and reckon's uniform workload, if the codec
-    defines which entries write a key. During a ``live`` run, the monitor has not reported yet what it could not decode.
+    history = select_recorded_keys(recording)
+    obstacle = _why_log_is_not_comparable(recording.messages) if get_workload(recording) in _COMPARED_WORKLOADS else ""
+    has_writes = obstacle and any(operation.f == "write" and operation.ok for operation in history)
+    decoder_counts = {} if recording.is_live else counters.decoded
+    invariants = Invariants(
+        recording.messages,
+        unread_bytes=sum(int(decoder_counts.get(name) or 0) for name in ("unparsed_bytes", "hole_bytes")),
+        lossy=not recording.is_live and _is_lossy(counters),
+        raised=str(decoder_counts.get("unparsed_first") or ""),
+        caveat=f"the log was not compared with the clients: {obstacle}" if has_writes else "",
+    )
+    return [check_safely(invariants, history)]
+
+
+def check_log(recording: Recording) -> list[Result]:
+    """Return whether the committed entries agree with the clients' operations.
+
+    That is checked for registers, reads and reckon's uniform workload, if the codec defines which entries write a key.
     """
-    path = folder.messages
-    counters = Recording(folder).counters
-    decoder_counts = counters.decoded
-    if not path.exists() or not (live or decoder_counts.get("messages")):
+    if get_workload(recording) not in _COMPARED_WORKLOADS or not _has_decoded_messages(recording):
         return []
+    return [] if _why_log_is_not_comparable(recording.messages) else _compare_with_log(recording)
 
-    with open_messages(path) as connection:
-        unread_bytes = sum(int(decoder_counts.get(name) or 0) for name in ("unparsed_bytes", "hole_bytes"))
-        lossy = not live and (has_gaps(counters) or not counters.finished)
-        codec_error = str(decoder_counts.get("unparsed_first") or "")
-        obstacle = _why_log_is_not_comparable(connection) if workload in _COMPARED_WORKLOADS else ""
-        has_writes = obstacle and any(operation.f == "write" and operation.ok for operation in history)
-        caveat = f"the log was not compared with the clients: {obstacle}" if has_writes else ""
-        invariants = Invariants(connection, unread_bytes=unread_bytes, lossy=lossy, raised=codec_error, caveat=caveat)
 
-        results = [check_safely(invariants, history)]
-        if workload in _COMPARED_WORKLOADS and not obstacle:
-            complete = not (live or lossy or any(decoder_counts.get(name) for name in _MISSED))
-            results += _compare_with_log(folder, connection, history, workload, decoder_counts, complete=complete)
-        return results
+def _has_decoded_messages(recording: Recording) -> bool:
+    """The monitor of a live run has not reported yet what it decoded."""
+    return recording.database.exists() and bool(recording.is_live or recording.counters.decoded.get("messages"))
+
+
+def _is_lossy(counters: Counters) -> bool:
+    return has_gaps(counters) or not counters.finished
+
+
+def _explain_missing_messages(counters: Counters, system: str | None) -> str:
+    if not counters.packets:
+        return NO_PACKETS
+    if is_encrypted(counters):
+        return f"Raft's invariants were not checked: {ENCRYPTED}"
+    if system is None or not counters.record:
+        return "Raft's invariants were not checked: that needs --system and --record"
+    return unread_wire(counters, system) or "no Raft message was seen"
 
 
 def _why_log_is_not_comparable(connection: sqlite3.Connection) -> str:
@@ -500,28 +526,23 @@ def _why_log_is_not_comparable(connection: sqlite3.Connection) -> str:
     return ""
 
 
-def _compare_with_log(
-    folder: RunFolder,
-    connection: sqlite3.Connection,
-    history: History,
-    workload: str,
-    decoder_counts: Mapping[str, Any],
-    *,
-    complete: bool,
-) -> list[Result]:
-    """Compare the clients' operations with the committed entries. ``complete``: the recording has all messages."""
-    captured = (folder.path / CLIENTS_CAPTURE).exists()
+def _compare_with_log(recording: Recording) -> list[Result]:
+    """Compare the clients' operations with the committed entries."""
+    connection, history, workload = recording.messages, select_recorded_keys(recording), get_workload(recording)
+    decoder_counts = {} if recording.is_live else recording.counters.decoded
+    complete = not (recording.is_live or _is_lossy(recording.counters) or any(map(decoder_counts.get, _MISSED)))
+    captured = (recording.folder.path / CLIENTS_CAPTURE).exists()
     unpack = hooks(make_workload(workload)).unpacked
     long_values = None
     if captured:
         history = _as_recorded(history)
     elif connection.execute("SELECT 1 FROM entries WHERE length(value) != value_size LIMIT 1").fetchone():
-        long_values = LongValues(history, _find_packing(workload, folder.config), unpack)
+        long_values = LongValues(history, _find_packing(workload, recording.settings.workload_options), unpack)
         history = long_values.rename(history)
     puts = list(committed_puts(connection, history, unpack, captured=captured, long_values=long_values))
 
     # The clients of a TOML file mark their values, so no other entry changes their keys.
-    is_marked = not captured and is_described(str(folder.config.get("system")))
+    is_marked = not captured and is_described(recording.settings.system)
     unsaid = [] if is_marked else unsaid_operations(connection, any_client=captured)
     has_void_copy = (captured and _has_refused_copy(history)) or _has_copy_during_alarm(connection, history)
     if has_void_copy or (long_values is not None and long_values.has_indistinct_failure):
@@ -557,9 +578,9 @@ def _has_own_codec(connection: sqlite3.Connection) -> bool:
     return not known.issuperset(list_systems(connection))
 
 
-def _find_packing(workload: str, config: Mapping[str, Any]) -> Callable[[Any], Any]:
+def _find_packing(workload: str, options: Sequence[str]) -> Callable[[Any], Any]:
     """Return the function that gives what the run's workload wrote for a value of the history."""
     if workload == UniformWorkload.name:
         with contextlib.suppress(InputError):  # the options of an older run
-            return UniformWorkload(**parameters_of(workload, config.get("workload_options") or ())).payload
+            return UniformWorkload(**parameters_of(workload, options)).payload
     return lambda value: value

@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.hooks import hooks
-from raftmon.driver.analysis.verdict.judge import check_nodes, run_checkers
+from raftmon.driver.analysis.verdict.checks import Kind, run_checks
+from raftmon.driver.analysis.verdict.history import choose_checkers
 from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
 from raftmon.driver.analysis.verdict.wire import new_violations
 from raftmon.driver.checkers.base import Result, Valid
-from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.cluster.health import has_lasting_rules, nodes_answering
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import RunPlan, make_plan
@@ -164,11 +164,11 @@ class FaultExecutor:
     def _check(self, folder: RunFolder, facts: RunFacts) -> list[Result]:
         """Check the history in a trial's folder, and the nodes, as a run does."""
         cluster = self._cluster
-        history = read_history(folder.path)
-        return [
-            *run_checkers(folder, history, self._plan.config.workload, cluster.topology.node_names(), trusted=True),
-            *check_nodes(cluster.folder, history, facts, cluster.read_counters(), Recording(cluster.folder).log),
-        ]
+        recording = Recording.so_far(folder, facts, cluster.read_counters())
+        # All trials share the cluster's events and messages. To check all messages again would slow each later trial.
+        recording.log = Recording(cluster.folder).log
+        recording.database = cluster.folder.messages
+        return run_checks(recording, choose_checkers(recording, trusted=True), only=(Kind.HISTORY, Kind.NODES)).results
 
     def _must_recover(self) -> bool:
         """Whether all nodes have to serve again after the faults so far."""

@@ -12,7 +12,8 @@ from pathlib import Path
 
 from msgspec import structs
 
-from raftmon.driver.analysis.verdict.judge import explain_run
+from raftmon.driver.analysis.verdict.checks import list_checks
+from raftmon.driver.analysis.verdict.explanations import explain_run
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.search.corpus import Corpus, Guide
@@ -234,7 +235,7 @@ class FaultTriage(Triage[FaultCase, FaultTrialResult]):
     def recognize(self) -> str | None:
         """Return the first known bug that the explanations of the failed run name, or None."""
         try:
-            explanations = explain_run(RunFolder(self._failed_run))
+            explanations = explain_run(Recording.open(self._failed_run))
         except InputError:  # an aborted trial has no history
             return None
         names = [bug.name for explanation in explanations if explanation.known for bug in explanation.known_bugs]
@@ -259,6 +260,7 @@ def _save_as_run(trial: FaultTrialResult, config: RunConfig, store: Path) -> Pat
         faults=list(map(dict, trial.faults)),
         began_ns=trial.began_ns,
         config=config.to_json(),
+        settled_checks=[check.name for check in list_checks(())],  # all but those of the history
     )
     save_results(folder, results)
     return folder.path

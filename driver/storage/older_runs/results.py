@@ -20,6 +20,7 @@ from raftmon.setup.errors import InputError
 if TYPE_CHECKING:
     from raftmon.driver.histories.history import History
 
+_CHECKS_OF_FACTS = ("recovery", "majority", "experiment")
 _ROUNDING_S = 0.001
 _SENTENCE = re.compile(
     r"(?P<text>.*?)(?:\. What to do: (?P<remedy>.*?))?"
@@ -59,9 +60,19 @@ def upgrade_results(content: Mapping[str, Any], read_history: Callable[[], Histo
     checker_by_sentence = _index_sentences(results.get("checkers"))
     _upgrade_rows(results, "explanations", lambda row: _upgrade_explanation(row, checker_by_sentence))
     _upgrade_rows(results, "outages", lambda row: _upgrade_outage(row, results))
+    if "settled_checks" not in results and results.get("checkers"):
+        results["settled_checks"] = _list_settled_checks(results.get("test"))
     if "notes" not in results:
         results["notes"] = _find_notes(results, checker_by_sentence)
     return results
+
+
+def _list_settled_checks(test: Any) -> list[str]:
+    """Earlier releases stored too few facts to repeat some checks, and of a test's liberties only the effect."""
+    match test:
+        case {"left_out": list(left_out)}:
+            return [*_CHECKS_OF_FACTS, *map(str, left_out)]
+    return list(_CHECKS_OF_FACTS)
 
 
 def upgrade_facts(content: Mapping[str, Any], read_history: Callable[[], History]) -> dict[str, Any]:

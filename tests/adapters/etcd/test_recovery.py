@@ -3,14 +3,12 @@
 import os
 import shutil
 import subprocess
-from types import SimpleNamespace
 
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
-from raftmon.driver.testing.judging import _violations_span
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
 from raftmon.testing import eventually
@@ -132,15 +130,6 @@ def test_a_test_may_end_with_a_full_quota(cluster):
     with pytest.raises((Definite, Indefinite), match="space exceeded"):
         cluster.client("n1").write("large", "x" * 300_000)
     assert adapter.list_alarms(node, 10) == ["NOSPACE"]
-
-
-@pytest.mark.parametrize(
-    ("witnesses_ns", "is_excused"), [([(1, 9)], True), ([(1, 9), (1, 2)], False), ([(8, 9)], False), ([], False)]
-)
-def test_a_forced_start_excuses_only_contradictions_across_it(witnesses_ns, is_excused):
-    violations = [{"witnesses": [{"time_ns": time_ns} for time_ns in pair]} for pair in witnesses_ns]
-    results = SimpleNamespace(checkers={"invariants": {"details": {"violations": violations}}})
-    assert _violations_span(results, 5) == is_excused
 
 
 @pytest.mark.servers

@@ -7,7 +7,6 @@ import pytest
 from rich.console import Console
 
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.assumptions import EMPTY, FIDELITY, NOT_EMPTY, SUCCEEDED, UNIQUE, Assumptions
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.checkers.register import RegisterChecker
@@ -17,6 +16,7 @@ from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS
 from tests.support.counters import make_counters
+from tests.support.recordings import judge_anew
 
 
 def event(process, kind, f, value, time_ns, **more):
@@ -165,7 +165,7 @@ def test_a_standstill_is_told_once_with_its_time_and_the_bound_that_it_broke(tmp
         "unknown: an assumption is broken (the monitor's fidelity): the monitor stood still for 2.5 s from 12.3 s on, "
         "and no packet was judged (bound: a tenth of the run, 2.0 s). What to do: "
     )
-    results = judge_run(RunFolder(tmp_path), RunFacts(began_ns=1, ended_ns=20 * 10**9))
+    results = judge_anew(RunFolder(tmp_path), RunFacts(began_ns=1, ended_ns=20 * 10**9))
     console = Console(width=400, record=True, file=io.StringIO())
     console.print(box(results, "store/1"))
     text = console.export_text()

@@ -13,7 +13,6 @@ from raftmon.driver.analysis.anomalies.explain import Explanation
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.cli import main
 from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.cli.explain import _make_panel
@@ -22,6 +21,7 @@ from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import RunFolder
 from tests.driver.cli.test_output import EVIL
+from tests.support.recordings import judge_anew
 
 MS = 1_000_000
 
@@ -91,7 +91,7 @@ def test_a_folder_without_a_run_is_refused(tmp_path):
 @pytest.mark.parametrize("second_expected", [1, 2])
 def test_results_summary_and_report_have_the_blame_where_there_is_one(tmp_path, second_expected):
     folder = folder_of(tmp_path, second_expected)
-    results = judge_run(folder, RunFacts(began_ns=MS, ended_ns=7 * MS))
+    results = judge_anew(folder, RunFacts(began_ns=MS, ended_ns=7 * MS))
     save_results(folder, results)
     assert [one["checker"] for one in results.explanations] == (["register"] if second_expected == 1 else [])
     page = render_report(Recording(folder))

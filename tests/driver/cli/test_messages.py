@@ -13,7 +13,6 @@ import pytest
 
 from raftmon.driver.analysis.messages.formatting import format_context
 from raftmon.driver.analysis.report.inspection import build_inspection
-from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.cli import main
 from raftmon.driver.cli.message_statistics import print_statistics
 from raftmon.driver.storage.recording import Recording
@@ -24,6 +23,7 @@ from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.events import NodeKilled
 from tests.driver.analysis.report.failover import unpack_column
 from tests.monitor.raft.wire import GOLDEN
+from tests.support.recordings import judge_anew
 
 TRUTH = GOLDEN.with_name("etcd-3.4.23.truth.json")
 HEAD = Path(__file__).parents[2] / "monitor" / "raft" / "data" / "etcd-3.4.23-head.pcap.gz"
@@ -214,7 +214,7 @@ def test_an_outage_is_as_long_in_the_timeline_as_in_the_verdict(
         event = {"index": index, "time_ns": began + at_ms * 10**6, "process": process, "type": kind, "f": "read"}
         lines.append(json.dumps({**event, "key": "k", "value": None}))
     (folder / "history.jsonl").write_text("\n".join(lines))
-    results = judge_run(RunFolder(folder), RunFacts(began_ns=began, ended_ns=began + 2810 * 10**6))
+    results = judge_anew(RunFolder(folder), RunFacts(began_ns=began, ended_ns=began + 2810 * 10**6))
     assert [(one["start_s"], one["ms"]) for one in results.outages] == [(0.0, 800.0), (0.81, 1190.0)]
     (folder / "results.json").write_text(json.dumps(format_results(results)))
     assert main(["timeline", str(folder)]) == 0

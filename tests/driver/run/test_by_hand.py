@@ -5,13 +5,13 @@ from pathlib import Path
 import orjson
 
 from raftmon.driver.analysis.results.shown_faults import list_shown_faults
-from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.finish import note_session
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
+from tests.support.recordings import judge_anew
 
 S = 1_000_000_000
 
@@ -80,16 +80,16 @@ def test_a_session_with_nothing_but_a_rule_does_not_count_from_the_boot(tmp_path
     (tmp_path / "monitor.json").write_bytes(orjson.dumps({"rule_windows": [window]}))
     run, facts = session(tmp_path, [], operations=0)
     assert facts.began_ns == 4873 * S
-    assert list_shown_faults(judge_run(run, facts), Recording(run).log) == []
+    assert list_shown_faults(judge_anew(run, facts), Recording(run).log) == []
 
 
 def test_what_follows_a_kill_is_not_said_to_come_without_faults(tmp_path: Path) -> None:
     run, facts = session(tmp_path, [{"event": "node killed", "node": "n2", "time_ns": 11 * S}])
-    sentence = judge_run(run, facts).checkers["availability"]["sentence"]
+    sentence = judge_anew(run, facts).checkers["availability"]["sentence"]
     assert "fault" not in sentence, sentence
 
 
 def test_a_session_without_anything_is_judged_too(tmp_path: Path) -> None:
     run, facts = session(tmp_path, [], operations=0)
     assert (facts.began_ns, facts.faults) == (None, [])
-    assert judge_run(run, facts).valid is Valid.UNKNOWN
+    assert judge_anew(run, facts).valid is Valid.UNKNOWN

@@ -4,13 +4,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.run.cluster import disk_space
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord
 from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from tests.stored.samples import unpacked
+from tests.support.recordings import judge_anew
 from tests.support.results import make_results, read_results
 
 
@@ -72,7 +72,7 @@ def test_the_results_say_what_an_early_end_left_out(tmp_path, ending, verdict, w
     (path,) = (unpacked("fff93d7", tmp_path) / "etcd-kill").iterdir()
     folder = RunFolder(path)
 
-    results = judge_run(folder, RunFacts(**make_results(read_results(folder) | ending).list_facts()))
+    results = judge_anew(folder, RunFacts(**make_results(read_results(folder) | ending).list_facts()))
 
     assert results.valid == verdict
     assert sum(words in sentence for sentence in [*results.reasons, *results.sentences, *results.warnings]) == 1

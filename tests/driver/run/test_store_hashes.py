@@ -6,10 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftmon.driver.analysis.verdict.stores import stores_result
+from raftmon.driver.analysis.verdict.stores import check_stores
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run import final_reads
 from raftmon.driver.run.final_reads import ask_stores
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.byte_texts import parse_bytes, spell_bytes
 
@@ -57,11 +58,11 @@ def judged(tmp_path, monkeypatch):
         nodes = [SimpleNamespace(name=name) for name in stores]
         voters = [*nodes, *(SimpleNamespace(name=name) for name in added)]
         folder = RunFolder(Path(tempfile.mkdtemp(dir=tmp_path)))
-        folder.save("config.json", {"config": {"options": options}})
+        folder.save("config.json", {"config": {"options": options or {}}, "nodes": dict.fromkeys(stores, ("", ""))})
         hosts = {"topology": SimpleNamespace(nodes=nodes), "list_voters": lambda: voters}
         hosts |= {"alive": lambda: [*stores, *added], "stopped": lambda name: name in paused}
         ask_stores(SimpleNamespace(adapter=system(stores), folder=folder, **hosts), 1.0)
-        return stores_result(folder, list(stores))[0]
+        return check_stores(Recording(folder))[0]
 
     return judge
 

@@ -15,7 +15,7 @@ from raftmon.driver.storage.results import Results
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.driver.testing.features import FeatureSet, features_of, lacks_features, make_judge, scale_limit_s
-from raftmon.driver.testing.judging import select_counting
+from raftmon.driver.testing.judging import decide_test
 from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken, take_sightings
 from raftmon.setup.errors import InputError
 from tests.support.command_line import raftmon
@@ -151,10 +151,10 @@ def test_an_anomaly_with_two_symptoms_is_known_by_either(judge_of, version, name
 )
 def test_a_bug_excuses_only_the_checks_that_it_names(name, checker, rules, is_excused):
     (bug,) = (bug for bug in KNOWN_BUGS if bug.name == name)
-    row = Result(Valid.NO, checker, "invalid: wrong", {"broken_rules": rules}).as_json()
+    row = Result(Valid.NO, checker, "invalid: wrong", {"broken_rules": rules}).to_row()
     results = Results(valid=Valid.NO, checkers={checker: row})
-    counting = select_counting(results, Activity(0, ending_bug=bug), is_judged=True)
-    assert counting.valid is (Valid.YES if is_excused else Valid.NO)
+    verdict, _ = decide_test(results, Activity(0, ending_bug=bug), is_judged=True)
+    assert verdict is (Valid.YES if is_excused else Valid.NO)
 
 
 def test_time_limits_grow_with_the_election_timeout():

@@ -10,20 +10,23 @@ from unittest.mock import Mock
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
+from raftmon.driver.analysis.verdict.explanations import explain_run
 from raftmon.driver.analysis.verdict.history_check import CheckConfig, check_history
-from raftmon.driver.analysis.verdict.judge import explain_run
-from raftmon.driver.checkers.base import Valid, combine
+from raftmon.driver.analysis.verdict.liberties import LeftOut, excuse_forced_node
+from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import Liberties, RunFacts
 from raftmon.driver.storage.results import TestRow as Row
 from raftmon.driver.testing.cluster_fixture import Activity
-from raftmon.driver.testing.judging import judge_test
+from raftmon.driver.testing.judging import complete_recording
 from raftmon.driver.testing.plain_writes import PlainWrites
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS
 from raftmon.driver.testing.stored_outcome import save_outcome
 from tests.driver.analysis.results.test_outages import list_outages
 from tests.driver.analysis.verdict.test_verdict_assembly import Run, change_a_hash
+from tests.support.recordings import judge_anew
 from tests.support.results import read_results
 
 REWRITE = {"packets": 9, "hits": 1, "bytes": 90, "changed": 1}
@@ -34,19 +37,22 @@ def run(tmp_path):
     return Run(tmp_path)
 
 
-def judge(run, own_outcome="ok", **activity):
+def judge(run, own_outcome="ok", liberties=None, **activity):
     """Return the verdict on the test, after asserting that the stored run gets the same when it is judged again."""
     failed = own_outcome != "ok"
-    activity = Activity(run.facts.began_ns, **{"ran_workload": True, "failed": failed, **activity})
-    results, left_out = judge_test(run.folder, run.facts, activity)
-    test = Row(name="test_it", own_outcome=own_outcome, finding="so it says", left_out=list(left_out))
+    taken = Liberties(**{"ran_workload": True, "has_failed": failed, **(liberties or {})})
+    complete_recording(run.folder, run.facts, Activity(run.facts.began_ns, liberties=taken, **activity))
+    results = judge_anew(run.folder, run.facts)
+    test = Row(name="test_it", own_outcome=own_outcome, finding="so it says", left_out=results.test.left_out)
+    (run.folder.path / "results.json").unlink()
     save_outcome(run.folder, results, test, with_report=False)
 
     stored = Valid(read_results(run.folder)["valid"])
     assert failed or stored is results.valid
     again = check_history(read_history(run.folder.path), CheckConfig())
-    assert combine(again.history_results + again.run_results) is stored
-    assert bool(explain_run(run.folder)) == (stored is Valid.NO)
+    assert combine(again.results) is stored
+    assert [result.checker for result in again.results if result.checker != "run"] == list(results.checkers)
+    assert bool(explain_run(Recording(run.folder))) == (stored is Valid.NO)
     return stored
 
 
@@ -73,7 +79,7 @@ def test_a_gap_in_the_recording_counts_also_without_a_history(run, has_gap, verd
     run.folder.history.write_text("")
     if has_gap:
         run.edit("monitor.json", lose_packets)
-    assert judge(run, ran_workload=False) is verdict
+    assert judge(run, liberties={"ran_workload": False}) is verdict
 
 
 @pytest.mark.parametrize(
@@ -108,7 +114,7 @@ def test_a_failed_assertion_stands_beside_a_gap(run):
 def test_different_stores_are_expected_only_if_the_tests_own_rule_changed_data(run, rule, counts, verdict):
     run.edit("stores.jsonl", change_a_hash)
     run.edit("monitor.json", lambda monitor: monitor["rules"].update({rule: {"errors": 0, "bytes": 0, **counts}}))
-    assert judge(run, given_rules={"given"}) is verdict
+    assert judge(run, liberties={"given_rules": ["given"]}) is verdict
 
 
 def test_seconds_count_from_the_first_operation_and_idle_clients_have_no_outage(run):
@@ -187,3 +193,31 @@ def test_without_the_log_it_is_unknown_whether_a_program_wrote_a_value(run):
 def test_a_backup_explains_only_the_first_value_of_a_key(run, key, verdict):
     read_now(run, key, -7)
     assert judge(run, has_outside_backup=True) is verdict
+
+
+@pytest.mark.parametrize(("undoes_writes", "verdict"), [(True, Valid.YES), (False, Valid.NO)])
+def test_a_restore_excuses_the_history_only_if_it_undid_a_write(run, undoes_writes, verdict):
+    read_now(run, "k0", -7)
+    period_ns = (0, run.facts.ended_ns) if undoes_writes else (0, 1)
+    assert judge(run, liberties={"undone_periods_ns": [period_ns]}) is verdict
+
+    stored = Recording(run.folder).results
+    assert "wire" in stored.test.left_out
+    assert any("the restore undid" in note.text for note in stored.notes) == undoes_writes
+
+
+@pytest.mark.parametrize(
+    ("witnesses_ns", "is_excused"), [([(1, 9)], True), ([(1, 9), (1, 2)], False), ([(8, 9)], False), ([], False)]
+)
+def test_a_forced_start_excuses_only_contradictions_across_it(run, witnesses_ns, is_excused):
+    violations = [{"witnesses": [{"time_ns": time_ns} for time_ns in pair]} for pair in witnesses_ns]
+    result = Result(Valid.NO, "invariants", "invalid: wrong", {"violations": violations})
+    recording = Recording.so_far(run.folder, RunFacts(liberties=Liberties(forced_ns=5)))
+    assert isinstance(excuse_forced_node(recording, result), LeftOut) == is_excused
+
+
+@pytest.mark.parametrize(("left_out", "verdict"), [(["stores-agree"], Valid.YES), ([], Valid.NO)])
+def test_what_an_earlier_release_left_out_of_a_test_stays_left_out(run, left_out, verdict):
+    run.edit("stores.jsonl", change_a_hash)
+    run.edit("results.json", lambda results: results.update(test={"own_outcome": "ok", "left_out": left_out}))
+    assert combine(check_history(read_history(run.folder.path), CheckConfig()).results) is verdict

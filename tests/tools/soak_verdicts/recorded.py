@@ -15,11 +15,11 @@ from pathlib import Path
 
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import RunFolder
+from tests.support.recordings import judge_anew
 from tests.tools.soak_verdicts.commands import call_here
 from tests.tools.soak_verdicts.execution import read_observations
 from tests.tools.soak_verdicts.outputs import Outputs, Printed, collect_outputs
@@ -73,7 +73,7 @@ def judge_again(name: str, path: Path) -> list[Failure]:
 def remake_outputs(path: Path) -> Outputs:
     """Replace the verdict and the report of the run in ``path``, and return all outputs."""
     folder = RunFolder(path)
-    results = judge_run(folder, Recording(folder).facts)
+    results = judge_anew(folder, Recording(folder).facts)
     save_results(folder, results)
     write_report(Recording.open(path))
 

@@ -41,7 +41,7 @@ def _have_members_changed(cluster: TestCluster) -> bool:
     folder = cluster.inner.folder
     log = Recording(folder).log
     by_fault = any(fault.started.changes_members for fault in log.faults)
-    if by_fault or cluster.activity.forced_ns or log.select(MemberChanged):
+    if by_fault or cluster.activity.liberties.forced_ns or log.select(MemberChanged):
         return True
     if (since_ns := cluster.activity.program_since_ns) is None:
         return False

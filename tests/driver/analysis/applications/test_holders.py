@@ -8,13 +8,14 @@ import pytest
 from raftmon.driver.analysis.applications import causes
 from raftmon.driver.analysis.applications.reports import LineTimes, parse_report
 from raftmon.driver.analysis.applications.timeline import list_application_lines
-from raftmon.driver.analysis.applications.verdict import check_applications, check_holders
+from raftmon.driver.analysis.applications.verdict import check_holders
 from raftmon.driver.analysis.messages.milestones import LeaseSpan
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.storage.applications import APPLICATIONS, ApplicationEvent, EventKind
 from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
 from tests.support.browsing import browser
+from tests.support.recordings import check_applications
 
 __all__ = ["browser"]
 

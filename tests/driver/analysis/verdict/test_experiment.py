@@ -8,7 +8,6 @@ import pytest
 from rich.console import Console
 
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.cli import main
 from raftmon.driver.run.faults.base import ActedReceipt, Effect, Receipt
@@ -17,6 +16,7 @@ from raftmon.driver.run.faults.worker import FaultRecord
 from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from tests.support.recordings import judge_anew
 
 SECOND = 10**9
 HEALTHY = [{"f": "write", "value": 1}, {"f": "read", "value": 1}]
@@ -38,7 +38,7 @@ def judge(path: Path, operations=HEALTHY, faults=(), *, requires_acts=False, **c
     folder.history.write_bytes(b"".join(orjson.dumps(event) + b"\n" for event in events))
     folder.save(CONFIG, {"config": {"workload": "register"}})
     folder.save("monitor.json", {"finished": True, **counters})
-    results = judge_run(folder, RunFacts(began_ns=SECOND, faults=list(faults), requires_acts=requires_acts))
+    results = judge_anew(folder, RunFacts(began_ns=SECOND, faults=list(faults), requires_acts=requires_acts))
     save_results(folder, results)
     return results
 

@@ -4,7 +4,6 @@ import dataclasses
 
 import pytest
 
-from raftmon.driver.analysis.verdict.wire import wire_results
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -12,6 +11,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.message import Channel, Entry, LoggedOperation
 from tests.monitor.raft.wire import message
+from tests.support.recordings import check_messages
 
 MS = 1_000_000
 CHANNEL = Channel(1, "peer", "etcd", "n1", "n2")
@@ -53,7 +53,7 @@ def check(path, messages, operations=HISTORY, workload="register", **counters):
     store.finish([], {}, [])
     folder = RunFolder(path)
     folder.save("monitor.json", {"finished": True, "recorder": {"sinks": {"messages": {"messages": 1}}}, **counters})
-    return {result.checker: result for result in wire_results(folder, History(operations), workload)}
+    return {result.checker: result for result in check_messages(folder, History(operations), workload)}
 
 
 @pytest.mark.parametrize(

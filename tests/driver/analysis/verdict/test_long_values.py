@@ -8,7 +8,6 @@ import json
 import orjson
 import pytest
 
-from raftmon.driver.analysis.verdict.wire import wire_results
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -16,6 +15,7 @@ from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.message import Channel, Entry, LoggedOperation
 from tests.monitor.raft.wire import message
+from tests.support.recordings import check_messages
 
 A, B, C = ("a" * 300, "b" * 300, "c" * 300)
 
@@ -40,7 +40,7 @@ def compare(folder, logged, operations, *, workload="register", options=(), key=
         for number, (f, value, *outcome) in enumerate(operations)
     ]
     RunFolder(folder).save(CONFIG, {"config": {"workload_options": list(options)}})
-    _invariants, result = wire_results(RunFolder(folder), History(rows), workload)
+    _invariants, result = check_messages(RunFolder(folder), History(rows), workload)
     return result
 
 

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from raftmon.driver.analysis.verdict.judge import judge_run
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.storage.applications import APPLICATIONS
 from raftmon.driver.storage.results import FinalReads, RunFacts
 from raftmon.driver.storage.results_writer import format_results
 from raftmon.driver.storage.run_folder import find_run
+from tests.support.recordings import judge_anew
 from tests.support.results import make_results
 
 TESTS = Path(__file__).parents[3]
@@ -38,7 +38,7 @@ class Run:
         path.write_text("".join(json.dumps(line) + "\n" for line in content) if has_lines else json.dumps(content))
 
     def judge(self, **facts):
-        return judge_run(self.folder, structs.replace(self.facts, **facts))
+        return judge_anew(self.folder, structs.replace(self.facts, **facts))
 
 
 @pytest.fixture

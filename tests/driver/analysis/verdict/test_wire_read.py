@@ -9,8 +9,7 @@ import pytest
 from rich.console import Console
 
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.verdict.judge import judge_run
-from raftmon.driver.analysis.verdict.wire import Invariants, new_violations, unread_wire, wire_results
+from raftmon.driver.analysis.verdict.wire import Invariants, new_violations, unread_wire
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -24,6 +23,7 @@ from raftmon.monitor.raft.violations import Violation, Witness
 from raftmon.monitor.recorder.message_sink import MessageRecord, decode_capture
 from tests.monitor.raft.wire import DATA, message
 from tests.support.counters import make_counters
+from tests.support.recordings import check_messages, judge_anew
 
 
 def counters(messages):
@@ -70,8 +70,8 @@ def test_violations_are_reported_while_the_run_lasts(tmp_path):
     judge = new_violations(tmp_path)
     assert [str(one) for one in judge()] == ["Raft invariant one_vote violated: n1 votes twice"]
     assert judge() == []
-    assert wire_results(folder, History([]), "set") == [], "the monitor has reported nothing yet"
-    (found,) = wire_results(folder, History([]), "set", live=True)
+    assert check_messages(folder, History([]), "set") == [], "the monitor has reported nothing yet"
+    (found,) = check_messages(folder, History([]), "set", live=True)
     assert found.valid is Valid.NO
 
 
@@ -123,7 +123,7 @@ def test_the_box_has_the_sentence(tmp_path):
     folder.save(CONFIG, {"config": {"system": "nats", "workload": "register"}})
     folder.save("monitor.json", counters(0))
     (folder.path / "history.jsonl").write_text("")
-    sentences = judge_run(folder, RunFacts()).sentences
+    sentences = judge_anew(folder, RunFacts()).sentences
     assert [one for one in sentences if one.startswith("0 Raft messages decoded")]
 
 
@@ -134,9 +134,9 @@ def test_a_client_that_fails_is_told_in_the_box_since_the_system_looks_unavailab
     facts = RunFacts(clients={"raised": "cas: TypeError: no (mine.py, line 6, in cas)"})
     assert (
         "the adapter's client fails: cas: TypeError: no (mine.py, line 6, in cas)"
-        in judge_run(folder, facts).sentences[-1]
+        in judge_anew(folder, facts).sentences[-1]
     )
-    assert not [one for one in judge_run(folder, RunFacts()).sentences if "client fails" in one]
+    assert not [one for one in judge_anew(folder, RunFacts()).sentences if "client fails" in one]
 
 
 @pytest.mark.slow
@@ -166,7 +166,7 @@ def check_two_writes(path, codec, operation, foreign_bytes, **further_counters):
     sinks = {"messages": {"messages": 1, "foreign_bytes": foreign_bytes}}
     folder.save("monitor.json", {"finished": True, "recorder": {"sinks": sinks}, **further_counters})
     writes = [Operation(0, "write", "k", value, 10 * value, 10 * value + 5, Outcome.OK) for value in (1, 2)]
-    return wire_results(folder, History(writes), "register")
+    return check_messages(folder, History(writes), "register")
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,6 @@ import psutil
 import pytest
 
 from raftmon.driver.analysis.applications.causes import explain_applications
-from raftmon.driver.analysis.applications.verdict import check_applications
 from raftmon.driver.run.applications import journal
 from raftmon.driver.run.applications.commands import parse_command
 from raftmon.driver.run.applications.group import ApplicationGroup
@@ -17,6 +16,7 @@ from raftmon.driver.run.applications.output import TimedLineReader
 from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
 from raftmon.testing import eventually
+from tests.support.recordings import check_applications
 
 
 @pytest.fixture

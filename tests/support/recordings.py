@@ -1,0 +1,31 @@
+"""Checks and judges folders that a test has made or changed."""
+
+from msgspec import structs
+
+from raftmon.driver.analysis.verdict.checks import Kind, run_checks
+from raftmon.driver.analysis.verdict.judge import judge
+from raftmon.driver.storage.recording import Recording
+
+
+def judge_anew(folder, facts):
+    """Return the results of a run that has just ended with these facts, whatever results its folder has."""
+    recording = Recording(folder)
+    recording.facts = structs.replace(facts, settled_checks=[])
+    recording.results_content = {}
+    return judge(recording)
+
+
+def check_messages(folder, history, workload, *, live=False):
+    """Return the results on the messages in a folder, as if a run with this history and workload had recorded them."""
+    recording = Recording(folder)
+    recording.history = history
+    recording.is_live = live
+    options = recording.settings.workload_options
+    settings = type(recording.settings)(system="etcd", workload=workload, workload_options=options)
+    recording.config = structs.replace(recording.config, settings=settings)
+    return run_checks(recording, (), only=[Kind.MESSAGES]).results
+
+
+def check_applications(recording):
+    """Return the results on the user's programs."""
+    return run_checks(recording, (), only=[Kind.APPLICATION]).results
