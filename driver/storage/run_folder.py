@@ -32,7 +32,6 @@ from raftmon.setup.util.format_versions import is_run_config, run_config
 from raftmon.setup.util.json_lines import json_lines as json_lines
 from raftmon.setup.util.json_lines import json_objects as json_objects
 from raftmon.setup.util.records import read_whole_record
-from raftmon.setup.version import read_version
 
 CONFIG = "config.json"
 RESULTS = "results.json"
@@ -289,10 +288,6 @@ class RunFolder:
     def awaits_verdict(self) -> bool:
         """Whether the run has saved its facts, and has no results of checkers."""
         return (self.path / FACTS).exists() and not self.read(RESULTS).get("checkers")
-
-    def save_config(self, plan: dict[str, Any]) -> None:
-        """Write the ``config.json`` of a new run, with the version of raftmon that records it."""
-        self.save(CONFIG, {**plan, "raftmon_version": read_version()})
 
     def reserve(self) -> None:
         """Reserve disk space for ``results.json``, in case that something else fills the disk."""

@@ -96,7 +96,7 @@ class TestClients:
             work = Work(so_far=fleet.stats, refusals=fleet.refusals())
             eventually(lambda: fleet.stats().ok >= at_least, f"{at_least} operations that were ok")
             yield work
-        work.stats = fleet.stats()
+        work.stats = run.facts.clients
 
         if self._cluster.thorough and has_stale_reads(inner.system):
             # A deposed leader may answer for seconds after a heal, and a stale final read would count as a lost write.

@@ -7,7 +7,10 @@ import re
 import shutil
 from pathlib import Path
 
+import msgspec
+
 from raftmon.driver.analysis.report.report import write_report
+from raftmon.driver.storage.config import Config, StoredSettings, save_config
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.results_writer import save_results
@@ -16,7 +19,6 @@ from raftmon.monitor.config import MONITOR_CONFIG_FILE
 from raftmon.monitor.raft.database.location import MESSAGES_FILE
 from raftmon.monitor.stored_counters import COUNTERS_FILE
 from raftmon.setup.util.atomic_write import write_whole
-from raftmon.setup.util.format_versions import RUN_FORMAT
 
 _CAPTURE = "packets.pcapng"
 _FILES = (MONITOR_CONFIG_FILE, COUNTERS_FILE, "events.jsonl", MESSAGES_FILE, _CAPTURE)
@@ -34,17 +36,15 @@ def store_recording(recording: RunFolder, results: Results, store: Path) -> RunF
         if (recording.path / name).exists():
             _link_or_copy(recording.path / name, run.path / name)
 
-    monitor_config = recording.read(MONITOR_CONFIG_FILE)
-    plan = {
-        "format": RUN_FORMAT,
-        "config": results.config,
-        "nodes": {
-            host["name"]: [host["address"], host["presented"] or host["address"]] for host in monitor_config["hosts"]
-        },
-        "monotonic_ns": monitor_config["monotonic_ns"],
-        "wall_ns": monitor_config["wall_ns"],
-    }
-    run.save_config(plan)
+    monitor = Recording(recording).monitor_config
+    given = {name: value for name, value in results.config.items() if value is not None}
+    config = Config(
+        settings=msgspec.convert(given, StoredSettings),
+        nodes={host.name: (host.address, host.presented or host.address) for host in monitor.hosts},
+        monotonic_ns=monitor.monotonic_ns,
+        wall_ns=monitor.wall_ns,
+    )
+    save_config(run, config)
     save_results(run, results)
 
     report = write_report(Recording(run))

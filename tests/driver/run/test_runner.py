@@ -235,6 +235,7 @@ def test_an_interactive_run_has_no_clients_and_records_what_the_user_did(simulat
     def interact(run, _plan):
         with runner.prompting(run):
             run.cluster.kill("n2")
+            run.progress.phase("connecting clients")
         run.facts.running = simulation.list_running()
 
     facts = simulated_run.execute(interact)

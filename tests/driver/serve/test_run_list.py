@@ -12,7 +12,7 @@ from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 @pytest.mark.parametrize(("windows", "error"), [([5], "Expected `object`"), ([{}], "missing required field")])
 def test_a_damaged_run_stays_listed_and_the_error_is_named(tmp_path, windows, error):
     folder = RunFolder.create(tmp_path, "battered")
-    folder.save_config({"config": {"system": "etcd"}})
+    folder.save("config.json", {"config": {"system": "etcd"}})
     folder.save(RESULTS, {"valid": "valid"})
     folder.save("monitor.json", {"rule_windows": windows})
 

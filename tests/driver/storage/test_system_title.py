@@ -82,7 +82,7 @@ def test_the_lists_tell_runs_apart_and_keep_markup_as_text(tmp_path):
     for election_ms in (500, 1000):
         folder = RunFolder.create(tmp_path, "etcd-register")
         options = {"election_ms": election_ms, "heartbeat_ms": 50, "mode": "<i>[red]x"}
-        folder.save_config({"config": ETCD | {"options": options, "server_flags": ["--quota-backend-bytes=9"]}})
+        folder.save("config.json", {"config": ETCD | {"options": options, "server_flags": ["--quota-backend-bytes=9"]}})
         folder.save(RESULTS, {"valid": "valid", "faults": [{"name": "kill-of-a-test"}]})
 
     lines = on_terminal("runs", "--store", tmp_path).lines
