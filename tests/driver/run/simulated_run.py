@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import psutil
 
-from raftmon.driver.checkers.base import Valid
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.run import run, runner
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.storage import run_folder
@@ -13,6 +13,8 @@ from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import FACTS, RESULTS, find_run
+
+PASSED = Result(Valid.YES, "register", "valid")
 
 
 class FakeFleet:
@@ -130,7 +132,7 @@ class SimulatedRun:
 
     def _conclude(self, folder, facts, _log, **_options):
         self._reach("judging")
-        results = Results(**facts.list_facts(), valid=Valid.YES)
+        results = Results(**facts.list_facts(), valid=Valid.YES, checkers={"register": PASSED.to_row()})
         save_results(folder, results)
         (folder.path / FACTS).unlink()
         self._reach("writing the report")

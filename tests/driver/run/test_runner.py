@@ -62,7 +62,7 @@ def test_the_verdict_gets_the_final_state_of_clients_and_nodes(simulation, simul
     facts = simulated_run.execute()
 
     assert (facts.health_before, facts.health_after, facts.interrupted) == (True, True, False)
-    assert facts.clients["ok"] == 9
+    assert facts.clients.ok == 9
     assert facts.running == NODES
     assert facts.final_reads != NO_FINAL_READS
     assert {event["node"] for event in json_lines(simulated_run.folder.history) if "node" in event} == set(NODES)
@@ -133,7 +133,7 @@ def test_a_crash_is_shown_at_once_and_reaches_the_verdict(simulation, simulated_
     assert death.startswith(f"n3 ended by itself, with exit code {-CRASH}")
     assert simulated_run.messages == [death]
     assert (death in shown_at_work) == is_shown_at_work
-    assert [row["node"] for row in facts.exits] == ["n3"]
+    assert [row.node for row in facts.exits] == ["n3"]
     assert facts.running == ["n1", "n2"]
 
 
