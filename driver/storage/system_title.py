@@ -25,17 +25,17 @@ _LONGEST_SETTING = 80
 
 def list_settings(options: Mapping[str, Any], flags: Iterable[str]) -> Iterator[str]:
     """Yield ``NAME=VALUE`` for each option, and each flag with its value. ``…`` replaces a secret."""
-    for name, value in _mask_secrets(options).items():
+    for name, value in mask_secrets(options).items():
         setting = format_system_option(name, value)
         if isinstance(value, list | tuple) and len(value) > _MOST_ITEMS:
             yield f"{name}=[{len(value)} items]"
         elif name not in ("server", "lie_seed") and setting not in ("environment=[]", "tls=off"):  # raftmon adds these
             yield _shorten(setting)
-    yield from map(_shorten, _mask_secrets(list(flags)))
+    yield from map(_shorten, mask_secrets(list(flags)))
 
 
-def _mask_secrets(value: Any) -> Any:
-    """Earlier releases recorded secrets, and a test's marker still has them."""
+def mask_secrets(value: Any) -> Any:
+    """Replace each secret by ``…``. Earlier releases recorded secrets, and a test's marker still has them."""
     return replace_secrets(value, lambda _secret: _HIDDEN)
 
 
@@ -70,7 +70,7 @@ def format_system_title(config: Config, release: str = "") -> str:
     if shown is None:
         shown = tuple(list_settings(settings.options, settings.server_flags))
     details = [f"{enumerate_nodes(nodes_by_server[server])}: {server}" for server in others]
-    details.append(", ".join(_mask_secrets(list(shown))))
+    details.append(", ".join(mask_secrets(list(shown))))
     return f"{usual} ({'; '.join(filter(None, details))})" if any(details) else usual
 
 

@@ -9,6 +9,7 @@ import pytest
 from starlette.testclient import TestClient
 
 from raftmon.driver.analysis.exports.tables import RunRows
+from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.serve.app import application
 from raftmon.driver.serve.query import ask
@@ -241,6 +242,23 @@ def test_two_runs_stand_side_by_side(store: Path) -> None:
     names = [f"{run.path.parent.name}/{run.path.name}" for run in runs]
     page = client(store).get("/compare", params={"run": names}).text
     assert "the verdict: invalid, it was valid" in page
+
+
+def test_two_runs_show_each_setting_that_differs_and_the_counts_of_the_terminal(store: Path) -> None:
+    runs = [made(store, "one"), made(store, "two")]
+    differing = {"options": {"serializable": True, "password": "hunter2"}, "link_latency_ms": 12.5}
+    for run, settings in zip(runs, ({}, differing), strict=True):
+        run.save(CONFIG, {"config": {"system": "etcd", "duration_s": 6, "op_timeout_s": 7, **settings}})
+        counts = {"ok": 5, "fail": 186, "info": 1, "lost_races": 139, "latency_ms": {}}
+        run.save(RESULTS, {"valid": "valid", "operations": {"cas": counts}})
+
+    page = client(store).get("/compare", params={"run": [run.title for run in runs]}).text
+    assert "<strong>etcd (serializable=true, password=…)</strong>" in page
+    assert "<strong>12.5</strong>" in page
+    assert "op_timeout_s" not in page
+    assert "hunter2" not in page
+    assert page.count("144 answered, 47 failed, 1 unknown") == 2
+    assert "<td>cas</td><td>5</td><td>139</td><td>47</td>" in render_report(Recording(runs[0]))
 
 
 @pytest.mark.slow

@@ -1,5 +1,6 @@
 """Sweeps and explorations of a store as pages: verdicts by combination, curves, violations; hostile texts stay text."""
 
+import re
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
@@ -66,6 +67,15 @@ def test_a_sweep_is_a_table_of_verdicts_and_curves(tmp_path: Path) -> None:
     assert page.count('role="img"') == 3
     assert "<script>document" not in page
     assert page.count("seed ") == 2  # those that are not valid are listed
+
+
+def test_a_run_has_the_same_number_in_the_charts_as_in_the_table(tmp_path: Path) -> None:
+    swept(tmp_path)
+    page = client(tmp_path).get("/campaign/nightly").text
+    outages = page.split("<figcaption>Longest outage")[1].split("</figure>")[0]
+    ticks = {number: x for x, number in re.findall(r'<text x="([\d.]+)"[^>]*"middle"[^>]*>(\d+)<', outages)}
+    assert re.findall(r"<tr><td>(\d+)</td>", page) == ["3", "7"]
+    assert re.findall(r'd="M([\d.]+) [\d.]+m-5', outages) == [ticks["3"], ticks["7"]]
 
 
 def test_a_figure_that_a_run_lacks_is_no_dot(tmp_path: Path) -> None:

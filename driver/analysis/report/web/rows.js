@@ -181,7 +181,7 @@ function makeLatencyRow(page) {
 
 /** The corners of a line that keeps each value of `points` ([time, value]) until the next point, or until `end`. */
 function listStepCorners(points, end) {
-  return points.flatMap(([t, value], n) => [[t, value], [points[n + 1]?.[0] ?? end, value]]);
+  return points.flatMap(([t, value], n) => [[t, value], [points[n + 1]?.[0] ?? Math.max(end, t), value]]);
 }
 
 /** A chart of series {name, points} as steps. Its scale fits the values in view. A value of null is a gap. */

@@ -70,7 +70,7 @@ def test_everything_the_folder_tells_is_on_the_page(tmp_path):
     text = render_report(Recording.open(tmp_path))
     page = Page(text)
     assert page.loads == []
-    assert len(page.scripts) == 12  # the data and eleven scripts of ours
+    assert len(page.scripts) == 13  # the data and twelve scripts of ours
     assert orjson.loads(page.scripts[0])["faults"][0]["did"] == "cut n1 <b>off</b>"
     for words in (
         "Consistent, partially unavailable",
@@ -95,7 +95,9 @@ def test_everything_the_folder_tells_is_on_the_page(tmp_path):
     ],
 )
 def test_the_title_says_what_ran(tmp_path, config, title):
-    (tmp_path / "config.json").write_bytes(orjson.dumps({"config": config, "nodes": {"n1": [], "n2": []}}))
+    (tmp_path / "config.json").write_bytes(
+        orjson.dumps({"config": config, "nodes": dict.fromkeys(("n1", "n2"), ("10.0.0.1", None))})
+    )
     assert f"<h1>{title}</h1>" in render_report(Recording.open(tmp_path))
 
 
@@ -134,6 +136,7 @@ def test_a_fault_is_drawn_from_when_it_was_in_force(tmp_path):
     assert "<td>1.60\xa0s</td><td>for 400 ms</td>" in text
 
 
+@pytest.mark.filterwarnings("ignore:raftmon left out .*results.json")
 @pytest.mark.parametrize("absent", ["history.jsonl", "results.json", "config.json", "monitor.json", "messages.sqlite"])
 @pytest.mark.parametrize("torn", [False, True], ids=["absent", "torn"])
 def test_a_file_that_is_absent_or_torn_leaves_only_its_part_out(tmp_path, absent, torn):
