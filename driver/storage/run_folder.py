@@ -39,6 +39,7 @@ FACTS = "facts.json"
 """What only the live run knew. It exists from the end of the run until its verdict is saved."""
 FACTS_FORMAT = 1
 STORES = "stores.jsonl"
+PLOTS = "plots.svg"
 MARK = ".raftmon-run"
 REPLACEABLE = ".until-next-test"
 """Marks a run that ``raftmon test`` may remove (driver/testing/kept_runs.py)."""
@@ -55,7 +56,7 @@ _RESERVE = ".reserve"
 _RESERVE_BYTES = 128 << 10
 _OWN_FILE = re.compile(
     r"(config|plan|monitor|facts|results|live|heads|scene|derived)\.json|(events|history|stores)\.jsonl|packets\.pcapng|report\.html|"
-    r"applications\.jsonl|messages\.sqlite(-wal|-shm)?|(typed|trace)\.txt|monitor\.sock"
+    r"plots\.svg|applications\.jsonl|messages\.sqlite(-wal|-shm)?|(typed|trace)\.txt|monitor\.sock"
 )
 _WORKING_FILE = re.compile(
     r"monitor(-config\.json|\.log)|(monitor|heads)\.tmp|messages\.(wanted|sqlite-journal)|"

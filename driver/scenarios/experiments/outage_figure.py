@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from raftmon.driver.analysis.plots import svg
+from raftmon.driver.analysis.plots.svg import Axis, draw, draw_line, draw_text
 from raftmon.driver.histories.outages import OUTAGE_MS
-from raftmon.driver.scenarios.experiments import svg
 from raftmon.driver.scenarios.experiments.published import ExperimentResult, Measurements
-from raftmon.driver.scenarios.experiments.svg import Axis, draw, draw_line, draw_text
 from raftmon.driver.scenarios.experiments.tables import by_cell, list_axes
 from raftmon.driver.trials.rows import choose_median
 

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from raftmon.driver.scenarios.experiments import svg
+from raftmon.driver.analysis.plots import svg
+from raftmon.driver.analysis.plots.svg import Axis, draw, draw_line, draw_text
 from raftmon.driver.scenarios.experiments.reckon import COMPARED
 from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, Course
-from raftmon.driver.scenarios.experiments.svg import Axis, draw, draw_line, draw_text
 
 _LEFT = 66
 _PLOT_WIDTH = 370

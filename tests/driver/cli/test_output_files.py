@@ -15,9 +15,9 @@ import pytest
 
 from raftmon.driver.analysis.exports.archive import unpack
 from raftmon.driver.analysis.exports.reckon import write_results
+from raftmon.driver.analysis.plots.svg import draw_document
 from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import COMMANDS, command_module
-from raftmon.driver.scenarios.experiments.svg import draw_document
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.trials.tables import csv_text, junit, write_parquet
 from raftmon.examples import recording

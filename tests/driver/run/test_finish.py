@@ -63,6 +63,7 @@ def test_check_finishes_the_judging_from_the_saved_facts(unjudged, capsys):
     assert "ended by itself" in capsys.readouterr().out
     assert read_results(unjudged)["checkers"]["recovery"]["valid"] == "invalid"
     assert (unjudged.path / "report.html").exists()
+    assert (unjudged.path / "plots.svg").exists()
     assert not (unjudged.path / FACTS).exists()
 
 

@@ -1,4 +1,4 @@
-"""The parts that the figures of ``raftmon compare`` share. They avoid CSS, which converters to PDF may ignore."""
+"""The parts that all figures in SVG files share. They avoid CSS, which converters to PDF may ignore."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import html
 import math
 from collections.abc import Iterable
 from typing import NamedTuple
+
+from raftmon.driver.escaping import neutral
 
 INK = "#222"
 GRID = "#ddd"
@@ -61,7 +63,12 @@ def draw(tag: str, content: str = "", **attributes: str | float) -> str:
 
 def draw_text(x: float, y: float, text: str, anchor: str = "start", **attributes: str | float) -> str:
     """Return a text whose start, middle or end is at ``x``."""
-    return draw("text", html.escape(text), x=x, y=y, text_anchor=anchor, **attributes)
+    return draw("text", _escape(text), x=x, y=y, text_anchor=anchor, **attributes)
+
+
+def _escape(text: str) -> str:
+    """Return a user's text as markup. Control characters and two noncharacters would make the file invalid XML."""
+    return html.escape(neutral(text).translate({0xFFFE: None, 0xFFFF: None}))
 
 
 def draw_line(x1: float, y1: float, x2: float, y2: float, colour: str = INK) -> str:
@@ -81,7 +88,7 @@ def draw_horizontal_axis(axis: Axis, y: float, label: str) -> str:
 def draw_document(title: str, parts: Iterable[str], width: float, height: float) -> str:
     """Return an SVG file with a white background."""
     background = draw("rect", width=width, height=height, fill="#fff")
-    content = "\n".join([draw("title", html.escape(title)), background, *parts])
+    content = "\n".join([draw("title", _escape(title)), background, *parts])
     document = draw(
         "svg",
         content,
