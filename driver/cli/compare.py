@@ -48,13 +48,13 @@ from raftmon.driver.scenarios.experiments.settings import describe_shared_settin
 from raftmon.driver.scenarios.experiments.side_by_side import (
     ComparedRun,
     Comparison,
+    draw_comparison,
     locate_comparison,
     observe_systems,
 )
 from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, list_axes, markdown, spread
-from raftmon.driver.scenarios.experiments.throughput_figure import draw_throughput
 from raftmon.driver.storage.output_kinds import COMPARISON_TABLE, FIGURE
-from raftmon.driver.storage.run_folder import check_store
+from raftmon.driver.storage.run_folder import PLOTS, check_store
 from raftmon.driver.trials.matrix import Matrix, asked_system
 from raftmon.driver.trials.tables import csv_text, exit_status
 from raftmon.driver.trials.trial_pool import TrialPool
@@ -184,7 +184,7 @@ def parser(options: CommandParser) -> None:
         duration_in("s"),
     )
     options.add("--csv FILE", "one line per run; with --scenarios, an existing file is continued", Path)
-    options.add("--svg FILE", "a figure of the throughput over time; with --scenarios, of the outages", FIGURE)
+    options.add("--svg FILE", "plots of latency and throughput; with --scenarios, of the outages", FIGURE)
     options.add("--markdown FILE", "scenarios: write the tables into the marked part of this page", Path)
     options.add("--resume", "continue the same command after an interruption")
     options.share("json", "dask", repeat=1, seed=1, jobs=1)
@@ -299,9 +299,9 @@ def _compare_systems(arguments: argparse.Namespace) -> int:
     if arguments.csv is not None:
         rows = [run.to_json() for run in runs]
         write_whole(arguments.csv, csv_text(rows, list(rows[0]), "\n"))
-    if drawn := [run for run in runs if run.course.answers_per_s]:
-        figure = arguments.svg or locate_comparison(matrix, arguments.store) / "throughput.svg"
-        write_whole(figure, draw_throughput(drawn))
+    if any(run.course for run in runs):
+        figure = arguments.svg or locate_comparison(matrix, arguments.store) / PLOTS
+        write_whole(figure, draw_comparison(runs))
         say(f"figure: {figure}")
     else:
         say("there is no figure, because no run could be measured")

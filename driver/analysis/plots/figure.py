@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import math
 import textwrap
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from raftmon.driver.analysis.plots import svg
@@ -27,7 +27,7 @@ _WIDTH = 900  # unless the panels would get narrower than _LEAST_COLUMN_WIDTH
 _LEAST_COLUMN_WIDTH = 450
 _LINE_HEIGHT = 14
 _PLOT_HEIGHT = 130
-_GAP = 12
+_GAP = 16
 _AXIS_HEIGHT = 50
 _LETTER_WIDTH = 6.8  # an upper estimate, because the viewer chooses the font
 _MOST_TITLE_LINES = 3
@@ -104,7 +104,7 @@ def _fit_scales(runs: Sequence[OperationBins]) -> _Scales:
 
 
 def _wrap(text: str, letters: int) -> list[str]:
-    return textwrap.wrap(text, letters, max_lines=_MOST_TITLE_LINES, placeholder=" …")
+    return textwrap.wrap(text, letters, max_lines=_MOST_TITLE_LINES, placeholder=" …", break_on_hyphens=False)
 
 
 def _draw_heading(title: Sequence[str], subtitle: Sequence[str], left: float, top: float) -> Iterator[str]:
@@ -139,7 +139,7 @@ def _draw_legend(*, has_repeats: bool, has_warning: bool) -> Iterator[str]:
         x = _LEFT + 10.0
         for text, sign in signs.items():
             yield draw("g", sign + draw_text(15, 4, text), transform=f"translate({x:g} {y})")
-            x += 45 + 5.8 * len(text)
+            x += 42 + 6.3 * len(text)
 
 
 class _PanelDrawing:
@@ -162,8 +162,8 @@ class _PanelDrawing:
         else:
             self._add_labelled_lanes(has_warning=runs[0].has_warning)
         self.bottom += _GAP / 2
-        self._add_strip("unknown", self._first.operations.unknown, svg.INK)
-        self._add_strip("failed", self._first.operations.failed, svg.RED)
+        self._add_strip("unknown", lambda run: run.unknown, svg.INK)
+        self._add_strip("failed", lambda run: run.failed, svg.RED)
         self._add_latency(scales)
         self._add_throughput(scales)
 
@@ -187,13 +187,15 @@ class _PanelDrawing:
         self.parts += self._draw_labels(self._first.leaders, middle, indent=6)
         self.parts += self._draw_elections(self._first, middle)
 
-    def _add_strip(self, name: str, counts: Sequence[int], colour: str) -> None:
+    def _add_strip(self, name: str, get_counts: Callable[[OperationBins], Sequence[int]], colour: str) -> None:
         """Add a lane that marks each bin with such calls. A single one among thousands would not show in a curve."""
         middle = self._add_lane(name)
-        edges = self._place_edges(self._first.operations)
-        pieces = [f"M{edges[n]:.1f} {middle:g}H{edges[n + 1]:.1f}" for n, count in enumerate(counts) if count]
-        if pieces:
-            self.parts.append(draw("path", d="".join(pieces), stroke=colour, stroke_width=6))
+        for run in [*self._others, self._first.operations]:
+            edges = self._place_edges(run)
+            marked = [number for number, count in enumerate(get_counts(run)) if count]
+            if path := "".join(f"M{edges[number]:.1f} {middle:g}H{edges[number + 1]:.1f}" for number in marked):
+                stroke = colour if run is self._first.operations else _OTHER_RUNS
+                self.parts.append(draw("path", d=path, stroke=stroke, stroke_width=6))
 
     def _add_latency(self, scales: _Scales) -> None:
         def find_heights(latencies_ms: Sequence[float | None]) -> list[float | None]:

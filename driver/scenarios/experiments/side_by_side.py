@@ -7,15 +7,15 @@ import shutil
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import msgspec
-import numpy as np
 from msgspec.structs import asdict, replace
 
 from raftmon.adapters.registry import system_kind
 from raftmon.driver.analysis.account.reading import read_account
-from raftmon.driver.analysis.account.record import RaftAccount
+from raftmon.driver.analysis.plots.course import Course, measure_course
+from raftmon.driver.analysis.plots.figure import PlotPanel, PlottedRun, draw_figure
 from raftmon.driver.analysis.results.statistics import list_failovers_ms
 from raftmon.driver.histories.outages import answer_times, longest_silence_ms
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, TIMERS_OF_2021
@@ -31,24 +31,7 @@ from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.binaries.servers import spec_of
 
 _LONGEST_RUN_S = 25 * 3600.0  # clients may work for a day
-_SHORTEST_BIN_S = 0.5
-_MOST_BINS = 240
 _EXPERIMENT_OF_FAULT = {FAILURES[name]: name for name in COMPARED}
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Course:
-    """A run over time, in seconds from the clients' first operation.
-
-    ``answers_per_s`` has the throughput in equal bins, counted at the response. ``faults_s`` has the start and end of
-    each fault, or of each of its cuts. ``candidacies_s`` are those that did not win, as the wire first showed them.
-    """
-
-    duration_s: float
-    answers_per_s: Sequence[float]
-    faults_s: Sequence[tuple[float, float]] = ()
-    leaders_s: Sequence[float] = ()
-    candidacies_s: Sequence[float] = ()
 
 
 class Observation(msgspec.Struct, frozen=True, kw_only=True):
@@ -61,7 +44,7 @@ class Observation(msgspec.Struct, frozen=True, kw_only=True):
     is_unfinished: bool = False
     outage_ms: float | None = None
     """The longest outage, or else the longest time without a response."""
-    course: Course = Course(duration_s=0.0, answers_per_s=())
+    course: Course | None = None
     warnings: Sequence[str] = ()
 
 
@@ -83,7 +66,7 @@ class ComparedRun(Observation, frozen=True, kw_only=True):
             "verdict": self.row.verdict,
             "longest_outage_ms": self.outage_ms,
             "longest_outage_at_least": self.row.outage_at_least,
-            "leaders": len(self.course.leaders_s) if shows_leaders else None,
+            "leaders": len(self.course.leaders) if self.course and shows_leaders else None,
             "call_p50_ms": self.row.call_p50_ms,
             "call_p99_ms": self.row.call_p99_ms,
             "unsent": self.row.unsent,
@@ -175,7 +158,7 @@ def observe_run(recording: Recording) -> Observation:
         failover_ms=max(failovers_ms) if failovers_ms and not is_unfinished else None,
         is_unfinished=is_unfinished,
         outage_ms=max((outage.ms for outage in results.outages), default=silence_ms),
-        course=_read_course(recording, account.raft),
+        course=measure_course(recording),
         warnings=[*results.warnings, *(f"disturbed: {why}" for why in results.disturbed)],
     )
 
@@ -186,32 +169,16 @@ def _ask_nodes_if_leader_stayed(results: Results) -> bool | None:
     return before == after if before and after and before.term and after.term else None
 
 
-def _read_course(recording: Recording, raft: RaftAccount) -> Course:
-    began_ns = recording.zero_ns
-    duration_s = recording.settings.duration_s
-
-    def to_seconds(time_ns: int | None) -> float:
-        return float(duration_s if time_ns is None else (time_ns - began_ns) / 1e9)
-
-    def select_during_work(times_ns: Sequence[int]) -> list[float]:
-        return [time_s for time_s in map(to_seconds, times_ns) if 0 <= time_s <= duration_s]
-
-    faults_s = []
-    for fault in recording.results.faults:
-        if cuts := fault.get("cuts"):
-            faults_s += [(to_seconds(cut["start_ns"]), to_seconds(cut["stop_ns"])) for cut in cuts]
-        elif periods := dict(fault).get("in_force"):
-            faults_s += [(to_seconds(start_ns), to_seconds(stop_ns)) for start_ns, stop_ns in cast(Any, periods)]
-        elif fault["did"]:
-            faults_s.append((to_seconds(fault["in_force_ns"]), to_seconds(fault["stop_ns"])))
-
-    bins = min(_MOST_BINS, max(1, round(duration_s / _SHORTEST_BIN_S)))
-    answers, _ = np.histogram((answer_times(recording.history) - began_ns) / 1e9, bins, (0, duration_s))
-    lost = [each.candidacy for each in raft.elections if each.victory is None and each.candidacy.group == raft.group]
-    return Course(
-        duration_s=duration_s,
-        answers_per_s=(answers * bins / duration_s).tolist(),
-        faults_s=faults_s,
-        leaders_s=select_during_work([leader.latest_ns for leader in raft.leaders]),
-        candidacies_s=select_during_work([candidacy.latest_ns for candidacy in lost]),
-    )
+def draw_comparison(runs: Sequence[ComparedRun]) -> str:
+    """Return an SVG file with a row for each experiment, and a column for each system."""
+    systems = list(dict.fromkeys(run.system for run in runs))
+    rows = []
+    for experiment in dict.fromkeys(run.experiment for run in runs):
+        row = []
+        for system in systems:
+            own = [run for run in runs if (run.experiment, run.system) == (experiment, system)]
+            subtitle = f"{system} ({own[0].server})" if own and own[0].server else system
+            plotted = [PlottedRun(run.course, has_warning=bool(run.warnings)) for run in own if run.course]
+            row.append(PlotPanel(COMPARED.get(experiment, experiment), subtitle, plotted))
+        rows.append(row)
+    return draw_figure(rows)

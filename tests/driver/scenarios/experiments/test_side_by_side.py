@@ -13,11 +13,11 @@ from msgspec.structs import replace
 
 from raftmon.driver.cli import compare, main, run_options
 from raftmon.driver.scenarios.experiments.reckon import COMPARED
-from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, Course, Observation, observe_run
-from raftmon.driver.scenarios.experiments.throughput_figure import draw_throughput
+from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, Observation, draw_comparison, observe_run
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
 from raftmon.driver.trials.rows import RunRow
+from tests.driver.analysis.plots.test_figure import COURSE
 from tests.support.fake_trials import fake_runs
 from tests.support.results import read_results
 from tests.support.terminal import Terminal
@@ -28,7 +28,7 @@ RUN = ComparedRun(
     seed="1",
     row=RunRow(verdict="valid"),
     outage_ms=1500.0,
-    course=Course(duration_s=30, answers_per_s=[100, 0, 40], faults_s=[(10, 15), (20, 25)], leaders_s=[15]),
+    course=COURSE,
 )
 
 
@@ -39,16 +39,12 @@ def without_servers(monkeypatch):
     monkeypatch.setattr(run_options, "provide", lambda _plan: None)
 
 
-def test_cuts_elections_and_throughput_lie_at_their_numbers_on_the_axes():
-    root = ElementTree.fromstring(draw_throughput([RUN]))
-    labels = root.findall("{*}text")
-    x = {label.text: float(label.get("x")) for label in labels if label.get("text-anchor") == "middle"}
-    y = {label.text: float(label.get("y")) - 4 for label in labels if label.get("text-anchor") == "end"}
-
-    assert float(root.findall("{*}circle")[-1].get("cx")) == x["15"]
-    assert [float(cut.get("x")) for cut in root.findall("{*}rect")[-2:]] == [x["10"], x["20"]]
-    curve = root.find("{*}path[@fill='none']").get("d")
-    assert curve.endswith(f"V{y['100']}H{x['10']}V{y['0']}H{x['20']}V{y['40']}H{x['30']}")
+def test_the_figure_has_a_panel_for_each_experiment_and_system_that_was_measured():
+    runs = [replace(RUN, experiment=name, system=system) for name in ("one", "two") for system in ("etcd", "nats")]
+    runs[1] = replace(runs[1], course=None)
+    headings = ElementTree.fromstring(draw_comparison(runs)).findall("{*}text[@font-weight]")
+    assert [heading.text for heading in headings] == ["one", "etcd", "two", "etcd", "two", "nats"]
+    assert headings[0].get("x") == headings[2].get("x") != headings[4].get("x")
 
 
 def test_each_option_has_an_effect_or_a_warning(tmp_path, without_servers, monkeypatch, capsys):
@@ -233,10 +229,10 @@ def test_a_compared_run_has_the_figures_of_its_own_results(tmp_path, capsys):
     assert results["faults"][0]["receipt"]["verdict"] == "confirmed"
 
     course = observe_run(Recording(folder)).course
-    assert len(course.faults_s) == len(Recording(folder).log.sender_cuts) > 0
+    assert len(course.faults) == len(Recording(folder).log.sender_cuts) > 0
     responses = [event for event in json_lines(folder.history) if event["type"] == "ok"]
     bins = [(event["time_ns"] - results["began_ns"]) // 500_000_000 for event in responses]
-    assert course.answers_per_s == [2 * bins.count(number) for number in range(6)]
+    assert course.operations.answered == [bins.count(number) for number in range(6)]
 
 
 @pytest.mark.servers
