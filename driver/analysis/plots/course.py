@@ -64,6 +64,8 @@ def measure_course(recording: Recording) -> Course | None:
     lost = [each.candidacy for each in raft.elections if each.victory is None and each.candidacy.group == raft.group]
 
     duration_s = (ended_ns - began_ns) / 1e9
+    if 0 < recording.settings.duration_s - duration_s < _SHORTEST_BIN_S:  # the last call ends a moment before the plan
+        duration_s = recording.settings.duration_s
     bin_count = min(_MOST_BINS, max(round(duration_s / _SHORTEST_BIN_S), 1))
     return Course(
         operations=bin_operations(recording.history.columns, began_ns, bin_count, (0.0, duration_s)),
