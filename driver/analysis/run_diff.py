@@ -55,11 +55,8 @@ def _compare_faults(before: Recording, after: Recording) -> Iterator[str]:
 def _injected_faults(results: Results) -> list[tuple[str, float]]:
     """Return (effect, start in seconds) of each fault that took place."""
     began_ns = results.began_ns or 0
-    return [
-        (effect, (start_ns - began_ns) / 1e9)
-        for row in results.faults
-        if (effect := row.get("did")) and (start_ns := row.get("start_ns"))
-    ]
+    done = (fault for fault in results.faults if fault.did and fault.requested_ns)
+    return [(fault.sentence, ((fault.requested_ns or 0) - began_ns) / 1e9) for fault in done]
 
 
 def _compare_messages(before: Recording, after: Recording) -> Iterator[str]:

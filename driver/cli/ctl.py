@@ -24,10 +24,10 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
-from raftmon.driver.checkers.availability.rule_windows import format_rule_count
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.list_entries import print_entries
 from raftmon.driver.quantities import counted
+from raftmon.driver.storage.rule_faults import format_rule_count
 from raftmon.driver.storage.run_folder import find_run, live_socket
 from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.message_rules.triggers import split_waiting, triggers_help

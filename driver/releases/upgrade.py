@@ -12,6 +12,7 @@ from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Authentication, Compact, Defragment, Downgrade, Learners, Lease
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
+from raftmon.driver.storage.fault_record import ReceiptRow
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.trials.ledger import digest_trials, open_ledger
 from raftmon.driver.trials.matrix import Cell
@@ -208,23 +209,23 @@ def judge_stage(row: RunRow) -> tuple[UpgradeVerdict, str]:
 def judge_steps(recording: Recording) -> StageResult:
     """Return whether each upgrade and each maintenance of a run was done, and had its effect on the servers."""
     for fault in recording.results.faults:
-        is_maintenance = fault["name"].startswith(_MAINTENANCE_FAULTS)
-        if not is_maintenance and not fault["name"].startswith(("upgrade", "rolling-")):
+        is_maintenance = fault.name.startswith(_MAINTENANCE_FAULTS)
+        if not is_maintenance and not fault.name.startswith(("upgrade", "rolling-")):
             continue
 
         # A receipt says whether the fault's effect was seen on the servers.
-        receipt = fault.get("receipt") or {}
-        if receipt.get("verdict") == "mismatch" and not is_maintenance:
+        receipt = fault.receipt or ReceiptRow()
+        if receipt.verdict == "mismatch" and not is_maintenance:
             deaths = [death[:_MAX_DEATH_CHARACTERS] for death in recording.results.deaths]
-            return StageResult(UpgradeVerdict.UNSAFE, "; ".join([f"{fault['name']}: {receipt['sentence']}", *deaths]))
+            return StageResult(UpgradeVerdict.UNSAFE, "; ".join([f"{fault.name}: {receipt.sentence}", *deaths]))
 
         why = ""
-        if not fault.get("did"):
-            why = fault.get("unavailable") or fault.get("error") or "not begun"
-        elif receipt.get("verdict") != "confirmed":
-            why = receipt.get("sentence") or "nothing shows that it was done"
+        if not fault.did:
+            why = fault.unavailable or fault.error or "not begun"
+        elif receipt.verdict != "confirmed":
+            why = receipt.sentence or "nothing shows that it was done"
         if why:
-            return StageResult(UpgradeVerdict.OPEN, f"{fault['name']}: {why}")
+            return StageResult(UpgradeVerdict.OPEN, f"{fault.name}: {why}")
     return StageResult(UpgradeVerdict.SAFE, "")
 
 

@@ -353,7 +353,7 @@ class Run:
     def collect_facts(self) -> RunFacts:
         """Return the facts so far. A signal handler calls this, so it takes no lock."""
         if not self._has_ended:  # afterwards, the caller may have corrected them
-            self.facts.faults = [record.to_json() for record in self.faults]
+            self.facts.faults = list(self.faults)
         return self.facts
 
     def save_facts(self) -> None:

@@ -184,8 +184,8 @@ class Stage:
         planned = plan_schedule(faults, self.nodes, seconds, seed)
         with self.clients.working(workload, **{"at_least": 0, **options}), run.scheduling(planned, seed) as records:
             run.wait(seconds)
-        for fault in (record.to_json() for record in records):
-            if sentence := describe_failure(fault) if fault["error"] else describe_unmet_fault(fault):
+        for fault in records:
+            if sentence := describe_failure(fault) if fault.error else describe_unmet_fault(fault):
                 self.cluster.activity.warnings.add(Notice(sentence, is_unmet=True))
         return [record.did for record in records if record.did is not None]
 

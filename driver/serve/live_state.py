@@ -19,12 +19,11 @@ import orjson
 
 from raftmon.driver.analysis.account.present import PresentNode, describe_absence, read_present
 from raftmon.driver.analysis.account.record import Role
-from raftmon.driver.analysis.faults import ActedFault, list_faults
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.serve.live_rules import LiveRule, read_rules
-from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import RunFacts
+from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.driver.storage.recording import Recording, list_faults
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.stored_counters import Counters, RuleOwner, parse_counters
@@ -142,7 +141,7 @@ def read_cluster(recording: Recording) -> bytes:
     names = [name for name in names if name not in plan.get("client_hosts", ())] or list(decoded)
     nodes = [_view_node(name, decoded.get(name), log) for name in names]
     with contextlib.suppress(RaftmonError, sqlite3.Error):
-        _add_absences(nodes, recording, list_faults(RunFacts(), log, stats), is_decoded=bool(decoded))
+        _add_absences(nodes, recording, list_faults([], log, stats), is_decoded=bool(decoded))
     cluster = {
         "stage": stage,
         "at_s": at_s,
@@ -203,7 +202,7 @@ def _describe_halt(halt: Halt) -> str:
 
 
 def _add_absences(
-    nodes: Sequence[DrawnNode], recording: Recording, faults: Sequence[ActedFault], *, is_decoded: bool
+    nodes: Sequence[DrawnNode], recording: Recording, faults: Sequence[FaultRecord], *, is_decoded: bool
 ) -> None:
     """Mark the nodes that were kept from the leader, and are not back yet. Without messages, only terms show that."""
     leader = max((each for each in nodes if each.role == Role.LEADER), key=lambda each: each.term or 0, default=None)

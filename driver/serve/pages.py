@@ -276,5 +276,5 @@ def _read_outcome(path: Path, _modified_ns: int) -> _Outcome:
     began_ns, ended_ns = results.began_ns, results.ended_ns
     worked_s = math.ceil((ended_ns - began_ns) / 1e9) if began_ns and ended_ns else math.inf
     name_fault = make_fault_namer(Recording(folder).config)
-    faults = dict.fromkeys(name_fault(fault["name"]) for fault in results.faults)
+    faults = dict.fromkeys(name_fault(fault.name) for fault in results.faults)
     return _Outcome(reason, list(dict.fromkeys(rules)), worked_s, list(faults))

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
@@ -127,10 +127,6 @@ class FaultRecord(msgspec.Struct):
 
     def __hash__(self) -> int:
         return hash((self.id, self.name))
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the row for results.json."""
-        return msgspec.json.decode(msgspec.json.encode(self), type=dict[str, Any])
 
     @property
     def has_begun(self) -> bool:

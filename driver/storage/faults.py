@@ -102,18 +102,6 @@ def list_acts(log: RunLog, counters: Counters) -> Iterator[FaultRecord]:
             yield _add_cuts(act, log)
 
 
-def shift_fault(fault: FaultRecord, offset_ns: int) -> FaultRecord:
-    """Return a fault with its periods on another clock."""
-
-    def shift(period: _Period) -> _Period:
-        stop_ns = period.stop_ns and period.stop_ns + offset_ns
-        return period._replace(start_ns=period.start_ns + offset_ns, stop_ns=stop_ns)
-
-    start_ns, stop_ns = shift(InForce(fault.start_ns, fault.stop_ns))
-    periods, cuts = tuple(map(shift, fault.periods)), tuple(map(shift, fault.cuts))
-    return replace(fault, in_force_ns=start_ns, stop_ns=stop_ns, in_force=periods, cuts=cuts)
-
-
 def _read_halts(halts: Sequence[Halt], name: str, did: str, fault_id: str, owner: FaultOwner) -> FaultRecord:
     """Return the kills, or the pauses, of one node as one fault."""
     cause = halts[0].cause

@@ -72,7 +72,7 @@ class Phase:
     text: str
     causes: tuple[str, ...] = ()
     evidence: tuple[Evidence, ...] = field(default=(), compare=False)
-    labels: dict[str, str] = field(default_factory=dict, compare=False)  # ``ActedFault.option`` of its causes
+    labels: dict[str, str] = field(default_factory=dict, compare=False)  # ``FaultRecord.option`` of its causes
     parts: tuple[Phase, ...] = field(default=(), compare=False)
 
     @property

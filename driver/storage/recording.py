@@ -33,7 +33,7 @@ from raftmon.driver.storage.monitor_config import read_monitor_config
 from raftmon.driver.storage.older_runs.config import upgrade_config
 from raftmon.driver.storage.older_runs.counters import upgrade_counters
 from raftmon.driver.storage.older_runs.events import add_clock_shifts, upgrade_event
-from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults, upgrade_fault_row
+from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults
 from raftmon.driver.storage.older_runs.results import upgrade_facts, upgrade_results
 from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.run_folder import CONFIG, FACTS, FACTS_FORMAT, RESULTS, RunFolder
@@ -175,19 +175,13 @@ class Recording:
     def faults(self) -> list[FaultRecord]:
         """All that acted on the cluster, in the order of time: faults, the steps of a test, and rules of every kind.
 
-        It lacks the planned faults that never began, which are in ``results.faults``.
+        It lacks the planned faults that never began, which are in ``facts.faults``.
         """
-        rows = [upgrade_fault_row(row) for row in self.results.faults]
-        return self.complete_faults(convert_intact_parts(rows, list[FaultRecord], RESULTS), self.counters)
-
-    def complete_faults(self, records: Sequence[FaultRecord], counters: Counters) -> list[FaultRecord]:
-        """Return ``faults`` from records and counters that are not stored yet, such as those of a live monitor."""
-        logged = list(list_logged_faults(self.log))
-        records = number_faults(records, logged)
-        known_ids = {record.id for record in records}
-        records += [fault for fault in logged if fault.id not in known_ids]
-        acts = guess_owners(records, list(list_acts(self.log, counters)), counters)
-        return group_acts(records, acts, self.log, counters)
+        try:
+            records = self.facts.faults
+        except InputError:  # the events have the faults too, with fewer details
+            records = []
+        return list_faults(records, self.log, self.counters)
 
     @cached_property
     def history(self) -> History:
@@ -281,3 +275,13 @@ class Recording:
     def wall_offset_ns(self) -> int:
         """What must be added to a time to get UTC."""
         return find_wall_offset_ns(self)
+
+
+def list_faults(records: Sequence[FaultRecord], log: RunLog, counters: Counters) -> list[FaultRecord]:
+    """Return ``Recording.faults`` from parts that may not be stored yet, such as the counters of a live monitor."""
+    logged = list(list_logged_faults(log))
+    records = number_faults(records, logged)
+    known_ids = {record.id for record in records}
+    records += [fault for fault in logged if fault.id not in known_ids]
+    acts = guess_owners(records, list(list_acts(log, counters)), counters)
+    return group_acts(records, acts, log, counters)

@@ -18,6 +18,7 @@ from typing import Any
 from msgspec import Struct, field
 
 from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.valid import Valid
 from raftmon.monitor.stored_counters import Counters
@@ -105,7 +106,7 @@ class RunFacts(Struct, kw_only=True):
     running: list[str] | None = None  # the nodes that ran after the final reads
     final_reads: FinalReads = NO_FINAL_READS
     interrupted: bool = False  # a signal ended the work early
-    faults: list[dict[str, Any]] = []
+    faults: list[FaultRecord] = []
     lifted_rules: list[str] | None = None  # the user's rules that were lifted at ``ended_ns``; None if all stayed
     connection_waits: list[ConnectionWaitRow] = []
     out_of_space: bool = False  # a nearly full disk ended the work early
@@ -275,7 +276,7 @@ class Results(RunFacts, kw_only=True):
     node_outages: list[OutageRow] = []
     longest_failover_ms: float | None = None
     leaders_at_once: list[OverlapRow] = []
-    rule_windows: list[dict[str, Any]] = []  # rules that were active for a part of the run, as rows like ``faults``
+    rule_windows: list[FaultRecord] = []  # the rules that were active for a part of the run
     monitor: Counters = field(default_factory=Counters)
 
     # What made the run.

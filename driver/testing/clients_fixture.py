@@ -143,7 +143,7 @@ class TestHistory:
             raise InputError(f"history: least_ms is {least_ms!r}: give a positive number of milliseconds")
         inner = self._cluster.inner
         activity = self._cluster.activity
-        faults = [record.to_json() for record in activity.faults]
+        faults = list(activity.faults)
         facts = RunFacts(began_ns=activity.began_ns, ended_ns=time.monotonic_ns(), faults=faults)
         if not len(complete_facts(inner.folder, facts)):
             raise NotSetUp("no recorded operation shows whether the cluster served: use clients.working")

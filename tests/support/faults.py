@@ -2,10 +2,10 @@
 
 import msgspec
 
+from raftmon.driver.storage import recording
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.older_runs.counters import upgrade_counters
 from raftmon.driver.storage.older_runs.faults import upgrade_fault_row
-from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.run_log import RunLog
 from tests.support.counters import make_counters
 
@@ -16,7 +16,6 @@ def make_fault(**row):
 
 
 def list_faults(rows=(), log=None, counters=None):
-    recording = Recording()
-    recording.log = log or RunLog()
-    counters = make_counters(upgrade_counters({"rule_owners": {}, **(counters or {})}))
-    return recording.complete_faults([make_fault(**row) for row in rows], counters)
+    """The rows and the counters may lack the fields that earlier releases lacked."""
+    counters = make_counters(upgrade_counters({"rule_owners": {}, **msgspec.to_builtins(counters or {})}))
+    return recording.list_faults([make_fault(**row) for row in rows], log or RunLog(), counters)

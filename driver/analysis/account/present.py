@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from raftmon.driver.analysis.account.reading import read_raft
 from raftmon.driver.analysis.account.record import Role
-from raftmon.driver.analysis.faults import CutPeriod
+from raftmon.driver.storage.fault_record import CutPeriod
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.query import cluster_now
 from raftmon.setup.util.grouping import group_pairs

@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 from raftmon.driver.analysis.account.bursts import Burst, select_between
 from raftmon.driver.analysis.anomalies.evidence import LeaderOverlap
-from raftmon.driver.analysis.faults import ActedFault
 from raftmon.driver.analysis.messages.links import Contact, LinkHold
 from raftmon.driver.histories.outage import Outage
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.setup.util.events import MemberChanged
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
@@ -290,7 +290,7 @@ class Account:
     zero_ns: int = 0
     raft: RaftAccount = field(default_factory=RaftAccount)
     log: RunLog = field(default_factory=RunLog)
-    faults: Sequence[ActedFault] = ()
+    faults: Sequence[FaultRecord] = ()
     members: Collection[str] = ()  # they are taken to vote unless the messages say who does
     freezes: Sequence[tuple[int, int]] = ()  # see ``list_freezes``
     capture: Path | None = None
@@ -302,7 +302,7 @@ class Account:
         """Return the start and the end of an outage."""
         return self.zero_ns + round(outage.start_s * 1e9), self.zero_ns + round(outage.end_s * 1e9)
 
-    def list_in_force(self, mechanism: Mechanism, start_ns: int, stop_ns: int) -> list[ActedFault]:
+    def list_in_force(self, mechanism: Mechanism, start_ns: int, stop_ns: int) -> list[FaultRecord]:
         """Return the faults with a mechanism that acted, and were in force at some time in a period."""
         alike = (each for each in self.faults if mechanism in each.mechanisms and each.has_acted)
         return [each for each in alike if each.overlaps(start_ns, stop_ns)]

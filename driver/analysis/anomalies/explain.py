@@ -28,7 +28,6 @@ from raftmon.driver.analysis.anomalies.evidence import (
 from raftmon.driver.analysis.anomalies.known_bugs import Precondition, looks_like, recognize, symptoms_of
 from raftmon.driver.analysis.anomalies.requests import LEASE_FUNCTIONS
 from raftmon.driver.checkers.anomalies import find_repeats
-from raftmon.driver.checkers.availability.rule_windows import format_rule_count
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.conditional_txn import describe_transaction
 from raftmon.driver.checkers.wire.checker import Wire, written_value
@@ -38,6 +37,7 @@ from raftmon.driver.quantities import enumerate_nodes
 from raftmon.driver.storage.config import Settings, StoredSettings
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Explanation
+from raftmon.driver.storage.rule_faults import format_rule_count
 from raftmon.driver.storage.rule_owners import is_fault_rule
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError

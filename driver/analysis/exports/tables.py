@@ -18,8 +18,8 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS
-from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.history import NEVER, OUTCOMES
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.output_kinds import has_content
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results_writer import format_results
@@ -103,13 +103,12 @@ class RunRows:
         for row in self.table(name):
             yield dict(zip(TABLES[name], row, strict=True))
 
-    def faults(self) -> Iterator[tuple[int, dict[str, Any], int]]:
-        """Yield (number from 1, row of results.json, end in ns) for each started fault. The run's end ends all."""
+    def faults(self) -> Iterator[tuple[int, FaultRecord, int]]:
+        """Yield (number from 1, record, end in ns) for each started fault. The run's end ends all."""
         results = self.recording.results
         for number, fault in enumerate(results.faults, 1):
-            if (start_ns := in_force_ns(fault)) is not None:
-                end_ns = fault.get("stop_ns") or results.ended_ns or start_ns
-                yield number, {**fault, "start_ns": start_ns}, end_ns
+            if fault.has_begun:
+                yield number, fault, fault.stop_ns or results.ended_ns or fault.start_ns
 
 
 @contextlib.contextmanager

@@ -18,6 +18,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import orjson
 
 from raftmon.driver.analysis.exports.tables import RunRows
@@ -126,16 +127,16 @@ def _fault_events(rows: RunRows) -> Iterator[dict[str, Any]]:
     """Yield a track for each fault, with one slice (phase "X", in µs) for its duration."""
     began_ns = rows.recording.zero_ns
     for number, fault, stop_ns in rows.faults():
-        yield _name_track(FAULTS, number, str(fault.get("name")))
+        yield _name_track(FAULTS, number, fault.name)
         yield {
             "ph": "X",
             "pid": FAULTS,
             "tid": number,
             "cat": "fault",
-            "name": str(fault.get("did") or fault.get("name")),
-            "ts": (fault["start_ns"] - began_ns) / 1e3,
-            "dur": max(0, stop_ns - fault["start_ns"]) / 1e3,
-            "args": {"nodes": fault.get("nodes"), "links": fault.get("links"), "receipt": fault.get("receipt")},
+            "name": fault.did or fault.name,
+            "ts": (fault.start_ns - began_ns) / 1e3,
+            "dur": max(0, stop_ns - fault.start_ns) / 1e3,
+            "args": {"nodes": fault.nodes, "links": fault.links, "receipt": msgspec.to_builtins(fault.receipt)},
         }
 
 
@@ -231,10 +232,10 @@ def _spans(rows: RunRows) -> Iterator[dict[str, Any]]:
     )
 
     for number, fault, until_ns in rows.faults():
-        start_ns = wall_ns + fault["start_ns"] - began_ns
+        start_ns = wall_ns + fault.start_ns - began_ns
         stop_ns = wall_ns + until_ns - began_ns
-        name = f"fault {fault.get('name')}"
-        attributes = {"did": fault.get("did")}
+        name = f"fault {fault.name}"
+        attributes = {"did": fault.did}
         yield _span(trace, _make_span_id(trace, f"f{number - 1}"), root, name, _INTERNAL, start_ns, stop_ns, attributes)
 
     for number, operation in enumerate(rows.records("operations")):

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets, RaftAccount, Reason
-from raftmon.driver.analysis.faults import ActedFault, InForce
 from raftmon.driver.analysis.incidents.obstacles import NO_END, Obstacle, PeriodIndex, Strength, TimedFact
 from raftmon.driver.analysis.incidents.recovery import find_first_sign
 from raftmon.driver.analysis.messages.links import HARMLESS_NS, SEVERE_NS, LinkHold
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import enumerate_nodes
+from raftmon.driver.storage.fault_record import FaultRecord, InForce
 from raftmon.driver.storage.incidents import PhaseKind
 from raftmon.monitor.raft.treatment import REMOVALS, RuleEffect
 from raftmon.setup.util.events import NodeDied
@@ -54,7 +54,7 @@ def list_acts(account: Account, packets: Packets) -> Iterator[Obstacle]:
                         yield from _trim_by_cuts(cut_index, obstacle, hold)
 
 
-def _is_harmless(fault: ActedFault) -> bool:
+def _is_harmless(fault: FaultRecord) -> bool:
     """Whether a fault met nothing, or is too slight for an outage."""
     if fault.delay_s is not None and (fault.is_setup or fault.delay_s * 1e9 <= HARMLESS_NS):
         return True
@@ -63,14 +63,14 @@ def _is_harmless(fault: ActedFault) -> bool:
     return not fault.has_acted or 0 < fault.wait_ns <= _HARMLESS_WAIT_NS or fault.mechanisms == {Mechanism.DUPLICATE}
 
 
-def _has_long_cuts(fault: ActedFault) -> bool:
+def _has_long_cuts(fault: FaultRecord) -> bool:
     """Whether a fault halts nodes or cuts links. A series of short pauses, as in a CPU limit, only slows a node."""
-    if fault.mechanisms == {Mechanism.PAUSE} and len(fault.cuts) > len(fault.nodes):
+    if fault.mechanisms == {Mechanism.PAUSE} and len(fault.cuts) > len(fault.affected_nodes):
         return any((cut.stop_ns or NEVER) - cut.start_ns >= SEVERE_NS for cut in fault.cuts)
     return bool(fault.cuts)
 
 
-def _cite_period(fault: ActedFault, start_ns: int, stop_ns: int | None) -> tuple[TimedFact, TimedFact]:
+def _cite_period(fault: FaultRecord, start_ns: int, stop_ns: int | None) -> tuple[TimedFact, TimedFact]:
     end = TimedFact(stop_ns, f"{fault.label} ended") if stop_ns else NO_END
     return TimedFact(start_ns, f"{fault.label} began"), end
 
@@ -121,14 +121,16 @@ def _list_absent_members(account: Account, packets: Packets) -> Iterator[Obstacl
             )
 
 
-def _list_unmeasured(account: Account, fault: ActedFault) -> Iterator[Obstacle]:
+def _list_unmeasured(account: Account, fault: FaultRecord) -> Iterator[Obstacle]:
     """Yield an obstacle per node or link of a fault whose single delays are not recorded, such as a slow disk."""
     is_lasting = not fault.mechanisms or not fault.mechanisms.isdisjoint(_LASTING)
     wait_ns = None if fault.mechanisms.isdisjoint(_INSIDE_NODES) else fault.wait_ns
     text = f"during {fault.label}"
-    namesakes = [other for other in account.faults if other.name == fault.name and other.nodes != fault.nodes]
+    namesakes = [
+        other for other in account.faults if other.name == fault.name and other.affected_nodes != fault.affected_nodes
+    ]
     if any(other.overlaps(fault.start_ns, fault.stop_ns or NEVER) for other in namesakes):
-        text += f" on {enumerate_nodes(fault.nodes)}"
+        text += f" on {enumerate_nodes(fault.affected_nodes)}"
 
     for period in fault.periods:
         begin, end = _cite_period(fault, *period)
@@ -136,23 +138,23 @@ def _list_unmeasured(account: Account, fault: ActedFault) -> Iterator[Obstacle]:
         if Mechanism.MAINTENANCE in fault.mechanisms and length_ns <= HARMLESS_NS:
             continue
         strength = Strength.UNMEASURED
-        if 0 < fault.wait_ns <= HARMLESS_NS or not fault.nodes:
+        if 0 < fault.wait_ns <= HARMLESS_NS or not fault.affected_nodes:
             strength = Strength.UNLIKELY
         elif fault.wait_ns >= SEVERE_NS or (Mechanism.TRANSFER in fault.mechanisms and length_ns >= SEVERE_NS):
             strength = Strength.HOLDS_UP  # a leader takes no writes while it hands over
 
         end = end if is_lasting else begin
-        nodes = sorted(fault.nodes) or account.list_voters(end.time_ns)
-        for place in [link.split("->") for link in sorted(fault.links)] or [[node] for node in nodes]:
+        nodes = sorted(fault.affected_nodes) or account.list_voters(end.time_ns)
+        for place in [link.split("->") for link in sorted(fault.affected_links)] or [[node] for node in nodes]:
             yield Obstacle(PhaseKind.FAULT, begin, end, text, (fault.name,), frozenset(place), strength, (), wait_ns)
 
 
-def _may_have_made(fault: ActedFault, hold: LinkHold) -> bool:
+def _may_have_made(fault: FaultRecord, hold: LinkHold) -> bool:
     """Whether a fault can have caused a hold: their times, links, mechanisms and kinds of message match."""
     if fault.kinds and hold.effect in REMOVALS and hold.kind not in fault.kinds:
         return False
     is_meanwhile = fault.overlaps(hold.start_ns - MOMENT_NS, hold.last_ns + MOMENT_NS)
-    is_on_link = not fault.links or hold.link in fault.links
+    is_on_link = not fault.affected_links or hold.link in fault.affected_links
     mechanisms = (Mechanism.RATE,) if hold.is_of_rate else _ON_PACKETS.get(hold.effect, _ON_MESSAGES)
     return is_meanwhile and is_on_link and fault.may_act(hold.link.split("->"), mechanisms)
 
@@ -170,7 +172,7 @@ def _trim_by_cuts(cuts: PeriodIndex[Obstacle], obstacle: Obstacle, hold: LinkHol
         yield obstacle
 
 
-def _describe_hold(fault: ActedFault, period: InForce, hold: LinkHold) -> Iterator[Obstacle]:
+def _describe_hold(fault: FaultRecord, period: InForce, hold: LinkHold) -> Iterator[Obstacle]:
     """Yield the part of a hold in which its fault was in force."""
     verb = _VERBS.get(hold.effect, "changed")
     what = f"{fault.label} {verb} {hold.kind or 'a packet'} on {hold.link}"

@@ -6,9 +6,9 @@ import math
 
 from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
 from raftmon.driver.analysis.verdict.experiment import collect_warnings
-from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import NoteRow, Results
+from raftmon.driver.storage.rule_faults import list_rule_windows
 from raftmon.monitor.config import MONITOR_CONFIG_FILE
 from raftmon.monitor.fidelity import Spoils, find_disturbances
 
@@ -29,7 +29,7 @@ def describe_attached(recording: Recording) -> Results:
             "rules": config.get("rules"),
             "scripts": config.get("scripts"),
         },
-        rule_windows=rule_windows(counters),
+        rule_windows=list_rule_windows(counters),
         disturbed=[disturbance.sentence for disturbance in disturbances if disturbance.spoils is Spoils.TIMES],
         interventions=describe_interventions(counters),
         warnings=collect_warnings((), counters, requires_acts=True),

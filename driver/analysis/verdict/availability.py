@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
 from raftmon.driver.analysis.results.conclusions import RUN
@@ -13,24 +12,15 @@ from raftmon.driver.analysis.results.rule_outcomes import (
 from raftmon.driver.analysis.results.statistics import (
     work_ended_ns,
 )
-from raftmon.driver.checkers.availability.checker import Availability, FaultWindow, measure_quorum_loss_ms
-from raftmon.driver.checkers.availability.rule_windows import in_force_ns, list_node_acts, rule_windows
+from raftmon.driver.checkers.availability.checker import Availability, measure_quorum_loss_ms
 from raftmon.driver.checkers.base import ABOUT_APPLICATIONS, INVARIANTS_NAME, Result
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, RunFacts
+from raftmon.driver.storage.rule_faults import list_node_acts, list_rule_windows
 
 _NOT_ABOUT_CLIENTS = (INVARIANTS_NAME, RECOVERY, MAJORITY, RUN, *ABOUT_APPLICATIONS)
 """The checks that say nothing about the consistency of what clients observed."""
-
-
-def fault_windows(faults: Sequence[dict[str, Any]]) -> list[FaultWindow]:
-    """Return the time, nodes and links of each fault that was started. ``faults`` are rows of results.json."""
-    return [
-        FaultWindow(fault["name"], start_ns, fault["stop_ns"], tuple(fault["nodes"]), tuple(fault["links"]))
-        for fault in faults
-        if (start_ns := in_force_ns(fault)) is not None and fault["did"]
-    ]
 
 
 def measure_availability(recording: Recording, measured: Results, results: Sequence[Result]) -> Result:
@@ -39,10 +29,11 @@ def measure_availability(recording: Recording, measured: Results, results: Seque
     What rules did to links and nodes counts as a fault.
     """
     facts, counters = recording.facts, recording.counters
-    cutting = rule_windows(counters, facts.began_ns, facts.ended_ns, lasting_cuts=True)
+    done = [fault for fault in facts.faults if fault.has_begun and fault.did]
+    cutting = list_rule_windows(counters, facts.began_ns, facts.ended_ns, lasting_cuts=True)
     longest_outage_ms = max((outage.ms for outage in measured.outages), default=0.0)
     checker = Availability(
-        fault_windows([*facts.faults, *cutting, *list_node_acts(counters, facts.ended_ns, recording.log.downtimes)]),
+        [*done, *cutting, *list_node_acts(counters, facts.ended_ns, recording.log.downtimes)],
         [result for result in results if result.checker not in _NOT_ABOUT_CLIENTS],
         outage_ms=None if facts.ended_ns is None else longest_outage_ms,
         outage_at_least=any(outage.at_least for outage in measured.outages),

@@ -6,8 +6,7 @@ The result is never *invalid*. It prevents a *valid* verdict, and leaves the fin
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Sequence
 
 import numpy as np
 
@@ -20,22 +19,22 @@ from raftmon.driver.analysis.results.rule_outcomes import (
     select_unmet_given,
 )
 from raftmon.driver.checkers.availability.checker import answered, only_reads
-from raftmon.driver.checkers.availability.rule_windows import list_node_acts
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.functions import MUTATING, STORING, TAKING, words
 from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History
 from raftmon.driver.quantities import counted
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.rule_faults import list_node_acts
 from raftmon.monitor.stored_counters import Counters
-
-FaultRow = Mapping[str, Any]
+from raftmon.setup.util.mechanisms import Mechanism
 
 _WRITING = MUTATING | STORING | {"acquire"}
 _STORING_NOTHING = TAKING | words("list watch observe assign drain compact")
 """Functions whose success does not show that the system accepts data. Unknown functions may store something."""
 
 _ERROR_LENGTH = 200
-_ON_PROCESSES = ("pause", "kill", "stop", "restart")
+_ON_PROCESSES = frozenset({Mechanism.KILL, Mechanism.PAUSE})
 
 
 def check_experiment(recording: Recording) -> list[Result]:
@@ -62,7 +61,7 @@ def check_experiment(recording: Recording) -> list[Result]:
     return [Result(Valid.UNKNOWN, EXPERIMENT, sentence, {"causes": causes}).with_advice(advice)]
 
 
-def collect_warnings(faults: Sequence[FaultRow], counters: Counters, *, requires_acts: bool = False) -> list[str]:
+def collect_warnings(faults: Sequence[FaultRecord], counters: Counters, *, requires_acts: bool = False) -> list[str]:
     """Return what lacked its full effect, and does not change the verdict. ``RunFacts`` has ``requires_acts``."""
     idle_rules = describe_idle_rules(counters)
     if requires_acts:
@@ -72,15 +71,15 @@ def collect_warnings(faults: Sequence[FaultRow], counters: Counters, *, requires
     warnings = [*idle_rules.values(), *counters.reloads_failed]
     warnings += counters.rule_warnings
     for fault in faults:
-        if fault.get("ended_early"):
-            warnings.append(f"the fault {fault['name']} ended early, because its rules were healed or removed")
-        if fault.get("unavailable") and not fault.get("never_due"):
-            warnings.append(f"the fault {fault['name']} was not injected: {fault['unavailable']}")
+        if fault.ended_early:
+            warnings.append(f"the fault {fault.name} ended early, because its rules were healed or removed")
+        if fault.unavailable and not fault.never_due:
+            warnings.append(f"the fault {fault.name} was not injected: {fault.unavailable}")
         elif _met_nothing(fault):
-            warnings.append(f"the fault {fault['name']} showed no effect: {fault['receipt']['sentence']}")
+            warnings.append(f"the fault {fault.name} showed no effect: {_get_evidence(fault)}")
         elif _is_mismatch(fault) and (rival := _find_rival(fault, faults, counters)):
-            warnings.append(f"the fault {fault['name']} is not confirmed, because {rival} hit the same node meanwhile")
-    if never_due := sum(fault.get("never_due", False) for fault in faults):
+            warnings.append(f"the fault {fault.name} is not confirmed, because {rival} hit the same node meanwhile")
+    if never_due := sum(fault.never_due for fault in faults):
         warnings.append(f"the run ended before the time of {counted(never_due, 'planned fault')}")
     return warnings + _describe_leaky_cuts(counters)
 
@@ -96,21 +95,21 @@ def _describe_leaky_cuts(counters: Counters) -> list[str]:
     ]
 
 
-def describe_failure(fault: FaultRow) -> str:
+def describe_failure(fault: FaultRecord) -> str:
     """Return the sentence for a fault that raised an exception."""
-    return f"the fault {fault['name']} failed: {fault['error']}"
+    return f"the fault {fault.name} failed: {fault.error}"
 
 
-def describe_unmet_fault(fault: FaultRow) -> str:
+def describe_unmet_fault(fault: FaultRecord) -> str:
     """Return why a fault that the user named never began or met nothing. For any other, return an empty text."""
-    if not fault.get("is_named") or fault.get("error"):
+    if not fault.is_named or fault.error:
         return ""
-    if fault.get("unavailable"):
-        return f"the fault {fault['name']} was not injected: {fault['unavailable']}"
-    return f"the fault {fault['name']} met nothing: {fault['receipt']['sentence']}" if fault.get("met_nothing") else ""
+    if fault.unavailable:
+        return f"the fault {fault.name} was not injected: {fault.unavailable}"
+    return f"the fault {fault.name} met nothing: {_get_evidence(fault)}" if fault.met_nothing else ""
 
 
-def _find_unmet(faults: Sequence[FaultRow], counters: Counters) -> Iterator[Shortfall]:
+def _find_unmet(faults: Sequence[FaultRecord], counters: Counters) -> Iterator[Shortfall]:
     """Yield the named faults and the given rules that never began or met nothing."""
     for name, clause in select_unmet_given(counters).items():
         yield Shortfall(f"{name} unmet", f"rule {name} {clause}", "correct the rule, or mark it as optional")
@@ -118,59 +117,63 @@ def _find_unmet(faults: Sequence[FaultRow], counters: Counters) -> Iterator[Shor
         yield Shortfall(sentence, sentence, "change the fault or the workload, so that the fault meets something")
 
 
-def _is_mismatch(fault: FaultRow) -> bool:
-    return (fault.get("receipt") or {}).get("verdict") == "mismatch"
+def _get_evidence(fault: FaultRecord) -> str:
+    return fault.receipt.sentence if fault.receipt else ""
 
 
-def _met_nothing(fault: FaultRow) -> bool:
+def _is_mismatch(fault: FaultRecord) -> bool:
+    return fault.verdict == "mismatch"
+
+
+def _met_nothing(fault: FaultRecord) -> bool:
     """Whether a fault's receipt shows no effect. A user's fault on nodes may have an effect and no receipt."""
-    can_tell = fault.get("links") or fault.get("has_own_receipt")
-    return bool(can_tell) and (fault.get("receipt") or {}).get("verdict") == "inconclusive"
+    can_tell = fault.links or fault.has_own_receipt
+    return bool(can_tell) and fault.verdict == "inconclusive"
 
 
-def _find_leader_shortfall(faults: Sequence[FaultRow]) -> Iterator[Shortfall]:
+def _find_leader_shortfall(faults: Sequence[FaultRecord]) -> Iterator[Shortfall]:
     """Yield a shortfall if every fault that was due was skipped for lack of a leader.
 
     One skip of a default or random fault is only a warning, because the others may have left the cluster leaderless.
     """
-    due = [fault for fault in faults if not fault.get("never_due")]
-    if due and all(fault.get("lacked_leader") for fault in due):
+    due = [fault for fault in faults if not fault.never_due]
+    if due and all(fault.lacked_leader for fault in due):
         sentence = "no fault was injected, because no leader was found"
         yield Shortfall("faults", sentence, "choose faults that need no leader, such as kill-one")
 
 
-def _find_fault_shortfalls(faults: Sequence[FaultRow], counters: Counters) -> Iterator[Shortfall]:
+def _find_fault_shortfalls(faults: Sequence[FaultRecord], counters: Counters) -> Iterator[Shortfall]:
     """Yield the faults that raised, and those without their effect, unless another fault on the node explains that."""
     advice = "see the fault's events in events.jsonl, and run it again without other faults at the same time"
     for fault in faults:
-        if fault.get("error"):
-            yield Shortfall(fault["name"], describe_failure(fault), advice)
+        if fault.error:
+            yield Shortfall(fault.name, describe_failure(fault), advice)
         elif _is_mismatch(fault) and not _find_rival(fault, faults, counters):
-            sentence = f"the fault {fault['name']} did not have its effect: {fault['receipt']['sentence']}"
-            yield Shortfall(fault["name"], sentence, advice)
+            sentence = f"the fault {fault.name} did not have its effect: {_get_evidence(fault)}"
+            yield Shortfall(fault.name, sentence, advice)
 
 
-def _find_rival(fault: FaultRow, faults: Sequence[FaultRow], counters: Counters) -> str | None:
+def _find_rival(fault: FaultRecord, faults: Sequence[FaultRecord], counters: Counters) -> str | None:
     """Return the name of another fault or rule that killed or paused a node of ``fault`` while it lasted, or None.
 
     The receipt of a fault on a process looks at that process when the fault ends. If a paused node was killed in the
     meantime, the receipt is a mismatch, although both faults took place.
     """
-    if fault.get("links"):
+    if fault.links:
         return None
 
     on_processes = [
         other
         for other in faults
-        if other is not fault and (other.get("hard") in (CRASH, POWER_CUT) or other["name"].startswith(_ON_PROCESSES))
+        if other is not fault and (other.hard in (CRASH, POWER_CUT) or other.mechanisms & _ON_PROCESSES)
     ]
     for other in [*on_processes, *list_node_acts(counters)]:
-        shares_node = not set(other["nodes"]).isdisjoint(fault["nodes"])
+        shares_node = not set(other.nodes).isdisjoint(fault.nodes)
         if not shares_node:
             continue
-        overlaps = other["start_ns"] < (fault["stop_ns"] or NEVER) and fault["start_ns"] < (other["stop_ns"] or NEVER)
+        overlaps = other.start_ns < (fault.stop_ns or NEVER) and fault.start_ns < (other.stop_ns or NEVER)
         if overlaps:
-            return str(other["name"])
+            return other.name
     return None
 
 

@@ -5,18 +5,18 @@ If not, the verdict is *unknown*, because a lost write is only visible in a read
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 import numpy as np
 
 from raftmon.driver.analysis.results.rule_outcomes import list_lasting_rules
-from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import LAST_READS_NAME, Result, Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outages import find_answered
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import FinalReads, RunFacts
+from raftmon.driver.storage.rule_faults import list_rule_windows
 from raftmon.monitor.stored_counters import Counters
 
 _LAST_READS_ADVICE = (
@@ -28,21 +28,21 @@ _LAST_READS_ADVICE = (
 def check_final_reads(recording: Recording) -> list[Result]:
     """Return ``last_reads_result`` for a recording."""
     facts, counters = recording.facts, recording.counters
-    timed_rules = rule_windows(counters, facts.began_ns, facts.ended_ns)
+    timed_rules = list_rule_windows(counters, facts.began_ns, facts.ended_ns)
     return last_reads_result(recording.history, facts, [*facts.faults, *timed_rules], counters)
 
 
 def last_reads_result(
-    history: History, facts: RunFacts, faults: Sequence[Mapping[str, Any]], monitor: Counters
+    history: History, facts: RunFacts, faults: Sequence[FaultRecord], monitor: Counters
 ) -> list[Result]:
     """Return *unknown* with the reason if some keys were not read after the last heal, otherwise nothing.
 
     Without faults, a sample of the keys is enough if no read failed. If a workload has no last reads, an operation must
-    have succeeded. ``faults`` are rows with ``did`` and ``stop_ns``, including rules that were active for a time.
+    have succeeded. ``faults`` include the rules that were active for a time.
     """
     final = facts.final_reads
-    injected = [fault for fault in faults if fault.get("did")]
-    rules = {window["name"]: window["did"] for window in rule_windows(monitor) if window["stop_ns"] is None}
+    injected = [fault for fault in faults if fault.did]
+    rules = {window.name: window.sentence for window in list_rule_windows(monitor) if window.stop_ns is None}
     for name in list_lasting_rules(monitor):
         if monitor.rules[name].scripted:  # it has no window
             rules[name] = f"rule {name}"
@@ -80,9 +80,9 @@ def last_reads_result(
     return [Result(Valid.UNKNOWN, LAST_READS_NAME, f"unknown: {why}", details).with_advice(advice)]
 
 
-def _is_silent_since_heal(history: History, faults: Sequence[Mapping[str, Any]]) -> bool:
+def _is_silent_since_heal(history: History, faults: Sequence[FaultRecord]) -> bool:
     """Whether a fault was healed, and no operation that was called after the last heal was answered."""
-    heals_ns = [fault["stop_ns"] for fault in faults if fault.get("stop_ns")]
+    heals_ns = [fault.stop_ns for fault in faults if fault.stop_ns]
     if not heals_ns:
         return False
     columns = history.columns

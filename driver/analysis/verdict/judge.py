@@ -28,12 +28,12 @@ from raftmon.driver.analysis.verdict.history import choose_checkers
 from raftmon.driver.analysis.verdict.notes import collect_notes, quote_doubt, tell_liberties
 from raftmon.driver.analysis.verdict.run_problems import list_reasons
 from raftmon.driver.checkers.assumptions import disturbances_of
-from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import ABOUT_APPLICATIONS, LAST_READS_NAME, Result, Valid, combine
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, TestRow
+from raftmon.driver.storage.rule_faults import list_rule_windows
 from raftmon.monitor.fidelity import Spoils
 
 
@@ -88,7 +88,7 @@ def _measure(recording: Recording) -> Results:
     facts, history, counters = recording.facts, recording.history, recording.counters
     account = read_account(recording, facts)
     facts = structs.replace(facts, faults=with_terms(facts.faults, account.raft, facts.ended_ns, account.faults))
-    timed_rules = rule_windows(counters, facts.began_ns, facts.ended_ns)
+    timed_rules = list_rule_windows(counters, facts.began_ns, facts.ended_ns)
 
     downtime = Downtime()
     if facts.began_ns is not None and facts.ended_ns is not None:

@@ -24,13 +24,13 @@ from typing import Any, NamedTuple
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES, UNCLEAR
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.analysis.anomalies.explain import tampered
-from raftmon.driver.analysis.faults import ActedFault, InForce, list_faults
 from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, list_lasting_rules
-from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import NEVER
-from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.fault_record import FaultRecord, InForce
+from raftmon.driver.storage.recording import Recording, list_faults
 from raftmon.driver.storage.results import ExitKind, ExitRow, RunFacts
+from raftmon.driver.storage.rule_faults import list_rule_windows
 from raftmon.driver.storage.run_folder import CONFIG
 from raftmon.monitor.fidelity import Spoils, describe_drops, describe_starvation, find_disturbances
 from raftmon.monitor.stored_counters import Counters
@@ -110,7 +110,7 @@ def recovery_result(
     return [Result(Valid.UNKNOWN, RECOVERY, f"unknown: {doubts}", details).with_advice(advice)]
 
 
-def list_hindrances(faults: Iterable[ActedFault]) -> Iterator[InForce]:
+def list_hindrances(faults: Iterable[FaultRecord]) -> Iterator[InForce]:
     """Yield the times in which a fault or a rule may have hindered running nodes.
 
     Each lasts as long again after its heal, because TCP doubles its wait after every lost retransmission.
@@ -152,12 +152,12 @@ class _NodeJudge:
         faults = [*facts.faults, *self._list_kills()]
         self._destructive = list(_find_destructive_faults(faults, len(self._nodes), survives))
 
-    def _list_kills(self) -> Iterator[dict[str, Any]]:
-        """Yield each kill and stop by a fault, a rule or a test, as a row like those of faults."""
+    def _list_kills(self) -> Iterator[FaultRecord]:
+        """Yield each kill and stop by a fault, a rule or a test."""
         for downtime in self._log.downtimes:
             if downtime.node in self._nodes and not isinstance(downtime.cause, NodeDied):
-                times = {"start_ns": downtime.start_ns, "stop_ns": downtime.stop_ns}
-                yield {"name": "a kill", "did": downtime.predicate, "nodes": [downtime.node], "hard": CRASH, **times}
+                start_ns, stop_ns, nodes = downtime.start_ns, downtime.stop_ns, (downtime.node,)
+                yield FaultRecord("a kill", start_ns, stop_ns, downtime.predicate, nodes=nodes, hard=CRASH)
 
     def find_failures(self) -> Iterator[_Failure]:
         """Yield the failures that nothing excuses for certain."""
@@ -190,7 +190,7 @@ class _NodeJudge:
 
         A server may wait in its shutdown until the cluster has taken over its duties.
         """
-        faults = list_faults(self._facts, self._log, self._monitor)
+        faults = list_faults(self._facts.faults, self._log, self._monitor)
         for start_ns, stop_ns in list_hindrances(faults):
             if start_ns < until_ns and since_ns < (stop_ns or NEVER):
                 return False
@@ -229,7 +229,7 @@ class _NodeJudge:
 
     def _may_be_hindered_at_end(self) -> bool:
         """Whether the run itself may have kept the nodes from serving."""
-        if any(fault.get("error") for fault in self._facts.faults):
+        if any(fault.error for fault in self._facts.faults):
             return True
         return _may_have_rules_at_end(self._config, self._monitor, self._facts)
 
@@ -272,7 +272,7 @@ class _NodeJudge:
             )
 
     def _describe_end(self) -> str:
-        return "after the last heal" if any(fault.get("did") for fault in self._facts.faults) else "at the end"
+        return "after the last heal" if any(fault.did for fault in self._facts.faults) else "at the end"
 
     def _describe_disturbance(self, waited_s: float) -> str:
         """Return how the monitor may have kept the nodes from serving after the work's end, or an empty text."""
@@ -282,37 +282,37 @@ class _NodeJudge:
         return describe_starvation(self._monitor, ended_ns, ended_ns + round(waited_s * 1e9))
 
 
-def exceeds_promises(faults: Iterable[Mapping[str, Any]], size: int, survives: Collection[str]) -> bool:
+def exceeds_promises(faults: Iterable[FaultRecord], size: int, survives: Collection[str]) -> bool:
     """Whether one of these faults is certainly more than a cluster of ``size`` nodes promises to survive."""
     return any(fault.severity != UNCLEAR for fault in _find_destructive_faults(faults, size, survives))
 
 
 def _find_destructive_faults(
-    faults: Iterable[Mapping[str, Any]], size: int, survives: Collection[str]
+    faults: Iterable[FaultRecord], size: int, survives: Collection[str]
 ) -> Iterator[_DestructiveFault]:
     """Yield the faults that the system does not promise to survive. Simultaneous crashes count together."""
-    injected = [fault for fault in faults if fault.get("did") and fault.get("start_ns")]
-    crashes = [fault for fault in injected if fault.get("hard") == CRASH]
+    injected = [fault for fault in faults if fault.did and fault.has_begun]
+    crashes = [fault for fault in injected if fault.hard == CRASH]
     for fault in injected:
-        severity = fault.get("hard", UNCLEAR)
-        nodes = frozenset(fault.get("nodes") or ())
-        start_ns = int(fault["start_ns"])
+        severity = fault.hard
+        nodes = frozenset(fault.nodes)
+        start_ns = fault.requested_ns or fault.start_ns
         if severity == CRASH:
             is_majority_down = 2 * len(_find_crashed_nodes(crashes, start_ns)) > size
             if is_majority_down and CRASH in survives:
                 severity = CRASH_OF_MOST
                 nodes = frozenset()  # no names means all nodes
         if severity and severity not in survives:
-            yield _DestructiveFault(str(fault["name"]), start_ns, fault.get("stop_ns"), nodes, severity)
+            yield _DestructiveFault(fault.name, start_ns, fault.stop_ns, nodes, severity)
 
 
-def _find_crashed_nodes(crashes: Iterable[Mapping[str, Any]], at_ns: int) -> set[str]:
+def _find_crashed_nodes(crashes: Iterable[FaultRecord], at_ns: int) -> set[str]:
     """Return the nodes of the crashes that had begun at a time, and were not yet healed."""
     nodes: set[str] = set()
     for crash in crashes:
-        is_healed = crash.get("stop_ns") and crash["stop_ns"] <= at_ns
-        if crash["start_ns"] <= at_ns and not is_healed:
-            nodes.update(crash.get("nodes") or ())
+        is_healed = crash.stop_ns and crash.stop_ns <= at_ns
+        if (crash.requested_ns or crash.start_ns) <= at_ns and not is_healed:
+            nodes.update(crash.nodes)
     return nodes
 
 
@@ -322,4 +322,4 @@ def _may_have_rules_at_end(config: Mapping[str, Any], monitor: Counters, facts: 
         return bool(list_lasting_rules(monitor))  # added after the others were lifted
     if config.get("scripts") or any("@" not in rule for rule in config.get("rules") or ()):
         return True
-    return any(window["stop_ns"] is None for window in rule_windows(monitor, None, facts.ended_ns))
+    return any(window.stop_ns is None for window in list_rule_windows(monitor, None, facts.ended_ns))

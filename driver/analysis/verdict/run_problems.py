@@ -28,7 +28,7 @@ def list_reasons(recording: Recording) -> list[str]:
     if not recording.is_attached and (facts.liberties is None or facts.liberties.ran_workload):
         history = recording.history
         reasons += [str(problem) for problem in history.problems]
-        reasons += [describe_failure(fault) for fault in facts.faults if fault["error"]]
+        reasons += [describe_failure(fault) for fault in facts.faults if fault.error]
         if facts.interrupted:
             reasons.append("the run was interrupted: only what was recorded until then was checked")
         if facts.out_of_space:

@@ -12,10 +12,11 @@ import enum
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from itertools import pairwise
 from typing import Any
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -24,20 +25,10 @@ from raftmon.driver.histories.functions import READS, WRITES
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.driver.histories.outages import SESSIONS, longest_silence_ms
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.setup.util.events import NodeStarted
 from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.run_log import RunLog
-
-
-@dataclass(frozen=True, slots=True)
-class FaultWindow:
-    """One fault, until its heal (None: never). Without ``links``, the nodes fail, and do not count for CAP."""
-
-    name: str
-    start_ns: int
-    stop_ns: int | None
-    nodes: tuple[str, ...] = ()
-    links: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +92,7 @@ _Requests = NDArray[np.void]
 
 def measure(
     operations: Iterable[Operation],
-    windows: Sequence[FaultWindow],
+    windows: Sequence[FaultRecord],
     answer: Callable[[Operation], bool | None] = answered,
 ) -> list[NodeAvailability]:
     """Return the availability of each node during each fault, and outside of all faults (``window`` is "").
@@ -152,7 +143,7 @@ class _NodeService:
         self._answers_ns = np.sort(requests["last_ns"][requests["answered"] & requests["returned"]])
         self._is_calm = np.ones(len(requests), np.bool_)
 
-    def measure_during(self, window: FaultWindow) -> NodeAvailability:
+    def measure_during(self, window: FaultRecord) -> NodeAvailability:
         """Return the availability during one fault."""
         start_ns = window.start_ns
         stop_ns = self._end_ns if window.stop_ns is None else window.stop_ns
@@ -191,11 +182,11 @@ class _NodeService:
         return longest_silence_ms(self._answers_ns[first:last], start_ns, stop_ns)
 
 
-def _inside(time_ns: int, window: FaultWindow) -> bool:
+def _inside(time_ns: int, window: FaultRecord) -> bool:
     return window.start_ns <= time_ns and (window.stop_ns is None or time_ns < window.stop_ns)
 
 
-def _calm_spans(start_ns: int, end_ns: int, windows: Sequence[FaultWindow]) -> list[tuple[int, int]]:
+def _calm_spans(start_ns: int, end_ns: int, windows: Sequence[FaultRecord]) -> list[tuple[int, int]]:
     """Return the periods between ``start_ns`` and ``end_ns`` in which no fault was active."""
     spans = []
     for window in sorted(windows, key=lambda window: window.start_ns):
@@ -271,7 +262,7 @@ _NEITHER_WITHOUT_FAULTS = "Not both consistent and available, though no fault wa
 
 
 def find_unserved(
-    served: Sequence[NodeAvailability], windows: Sequence[FaultWindow], by_best_kind: bool
+    served: Sequence[NodeAvailability], windows: Sequence[FaultRecord], by_best_kind: bool
 ) -> list[NodeAvailability]:
     """Return the periods in which a running node served too little while links were cut.
 
@@ -316,7 +307,7 @@ def _describe_share(period: NodeAvailability) -> str:
     return f"answered {period.answered:,} of {period.operations:,} requests{shown}"
 
 
-def _describe_anomaly(windows: Sequence[FaultWindow], consistency: Sequence[Result]) -> str:
+def _describe_anomaly(windows: Sequence[FaultRecord], consistency: Sequence[Result]) -> str:
     """Return which anomaly was found, on which nodes, and in which window."""
     result = next(result for result in consistency if result.valid is Valid.NO)
     text = f"{result.checker}: {', '.join(result.details.get('anomalies', {})) or 'not linearizable'}"
@@ -332,7 +323,7 @@ def _describe_anomaly(windows: Sequence[FaultWindow], consistency: Sequence[Resu
     return f"{text}."
 
 
-def _relate_to_faults(time_ns: int, windows: Sequence[FaultWindow]) -> str:
+def _relate_to_faults(time_ns: int, windows: Sequence[FaultRecord]) -> str:
     """Describe a time by the faults that were active then, or else by the last one that had healed."""
     active = " and ".join(window.name for window in windows if _inside(time_ns, window))
     if active:
@@ -360,7 +351,7 @@ class Availability:
     a running quorum, and ``waits_ms`` each client host's longest wait for a connection. ``details`` has both.
     """
 
-    windows: Sequence[FaultWindow] = ()
+    windows: Sequence[FaultRecord] = ()
     consistency: Sequence[Result] = ()
     answered: Callable[[Operation], bool | None] = answered
     outage_ms: float | None = None
@@ -373,12 +364,12 @@ class Availability:
 
     def check(self, history: History) -> Result:
         """Return the measurements with a CAP label. The second fault of one name is called ``name #2``, and so on."""
-        windows: list[FaultWindow] = []
+        windows: list[FaultRecord] = []
         seen: Counter[str] = Counter()
         for window in self.windows:
             seen[window.name] += 1
             number = seen[window.name]
-            windows.append(window if number == 1 else replace(window, name=f"{window.name} #{number}"))
+            windows.append(window if number == 1 else msgspec.structs.replace(window, name=f"{window.name} #{number}"))
 
         served = measure(map(history.columns.operation, range(len(history))), windows, self.answered)
         label = self._choose_label(served, windows)
@@ -392,7 +383,13 @@ class Availability:
             "how": " ".join(evidence),
             "served": [asdict(period) for period in served],
             "windows": [
-                {**asdict(window), "nodes": list(window.nodes), "links": list(map(str, window.links))}
+                {
+                    "name": window.name,
+                    "start_ns": window.start_ns,
+                    "stop_ns": window.stop_ns,
+                    "nodes": list(window.nodes),
+                    "links": list(map(str, window.links)),
+                }
                 for window in windows
             ],
             "disturbed": list(self.disturbed),
@@ -405,7 +402,7 @@ class Availability:
             sentence += f" {DISTURBED}"
         return Result(Valid.YES if served else Valid.UNKNOWN, self.name, sentence, details)
 
-    def _choose_label(self, served: Sequence[NodeAvailability], windows: Sequence[FaultWindow]) -> Label:
+    def _choose_label(self, served: Sequence[NodeAvailability], windows: Sequence[FaultRecord]) -> Label:
         consistent = combine(self.consistency)
         if not served or consistent is Valid.UNKNOWN:
             return Label.UNKNOWN

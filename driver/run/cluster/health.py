@@ -108,10 +108,10 @@ def await_voters(cluster: Cluster, timeout_s: float, say: Callable[[str], None])
         return {}
 
     # These load numpy, which would delay the start of every run.
-    from raftmon.driver.analysis.faults import list_faults
     from raftmon.driver.analysis.verdict.node_failures import list_hindrances
+    from raftmon.driver.storage.recording import list_faults
 
-    faults = list_faults(RunFacts(), Recording(cluster.folder).log, cluster.read_counters())
+    faults = list_faults([], Recording(cluster.folder).log, cluster.read_counters())
     ends_s = [end_ns / 1e9 for _, end_ns in list_hindrances(faults) if end_ns is not None]
     deadline = max([began_s, *ends_s]) + allow_for_elections(cluster, cluster.start_limit_s)
     say(f"waiting for {', '.join(late)} to serve, for at most {deadline - began_s:.0f} s")

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from raftmon.driver.analysis.results.rule_outcomes import select_user_rules
-from raftmon.driver.checkers.availability.rule_windows import describe_rules
+from raftmon.driver.storage.rule_faults import describe_rules
 from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.rules.language import rule_from_item, write_rule
 from raftmon.monitor.rules.rule import Rule

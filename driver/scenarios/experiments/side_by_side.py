@@ -141,7 +141,7 @@ def observe_run(recording: Recording) -> Observation:
     began_ns = results.began_ns
     if results.error or began_ns is None or results.ended_ns is None:
         return Observation()
-    if not any(fault["did"] for fault in results.faults):
+    if not any(fault.did for fault in results.faults):
         return Observation(warnings=[*results.warnings, "no fault was injected, so this run is not compared"])
 
     account = read_account(recording, results)

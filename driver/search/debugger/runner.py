@@ -9,6 +9,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import msgspec
+
 from raftmon.adapters.registry import with_server
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.run.cluster.cluster import Cluster
@@ -27,6 +29,7 @@ from raftmon.driver.search.messages.executor import ScheduleExecutor
 from raftmon.driver.search.messages.replay import steps_of
 from raftmon.driver.search.messages.scenario_file import write_history
 from raftmon.driver.search.messages.steps import parse_steps
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.message_rules.triggers import parse_trigger
 from raftmon.setup.errors import InputError, RaftmonError
@@ -171,7 +174,7 @@ def run_session(plan: DebugPlan, console: Console, run: Run) -> None:
     facts.began_ns = session.began_ns
     facts.requires_acts = False  # the user may leave at any time
     to_own_time = own_time(freezer.pauses)
-    facts.faults = [convert_times(record.to_json(), to_own_time) for record in faults.records]
+    facts.faults = msgspec.convert(convert_times(msgspec.to_builtins(faults.records), to_own_time), list[FaultRecord])
 
 
 @contextlib.contextmanager

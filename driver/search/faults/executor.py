@@ -10,7 +10,8 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+
+import msgspec
 
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.verdict.checks import Kind, run_checks
@@ -60,8 +61,7 @@ class FaultTrialResult:
     """Why the cluster cannot be used any more, for example because a node died."""
     unrecovered: bool = False
     """Whether there is trouble although the system promises to survive the faults."""
-    faults: list[dict[str, Any]] = field(default_factory=list)
-    """The rows of the faults for results.json."""
+    faults: list[FaultRecord] = field(default_factory=list)
     began_ns: int | None = None
     history: bytes = b""
     """The contents of history.jsonl, if the trial failed."""
@@ -90,7 +90,7 @@ class FaultExecutor:
         self._cluster = cluster = run.cluster
         self._plan = plan
         self._new_violations = new_violations(cluster.folder.path)
-        self._faults: list[dict[str, Any]] = []  # of all trials, because damage may show in a later one
+        self._faults: list[FaultRecord] = []  # of all trials, because damage may show in a later one
 
     def execute(self, case: FaultCase) -> FaultTrialResult:
         """Run clients under faults, heal the cluster, and check the history."""
@@ -129,7 +129,6 @@ class FaultExecutor:
             seed = f"{config.seed}/{case.number}"
             with trial.working(load), trial.scheduling(case.schedule.faults, seed) as records:
                 trial.wait(config.duration_s)
-            fault_rows = [record.to_json() for record in records]
             self._faults += map(_without_heal_timeout, records)
 
             must_recover = self._must_recover()
@@ -138,24 +137,24 @@ class FaultExecutor:
             trial.compare_stores(_ASK_STORES_S)
             trouble = trouble or self._describe_first_exit()
             facts = trial.facts
-            facts.faults = [dict(fault) for fault in self._faults]
+            facts.faults = list(self._faults)
 
             caught_up(cluster.folder.path, _DECODE_S)
             violations = self._new_violations()
-            states = states_since(database, start_mark, _list_active_faults(fault_rows))
+            states = states_since(database, start_mark, _list_active_faults(records))
 
         results = self._check(folder, facts)
         failing = {result.checker: result.sentence for result in results if result.valid is Valid.NO}
         if violations:
             failing["invariants"] = f"invalid: {violations[0]}"
 
-        fault_errors = (str(row["error"]) for row in fault_rows if row["error"])
+        fault_errors = (record.error for record in records if record.error)
         return FaultTrialResult(
             failing=failing,
             states=frozenset(states),
             trouble=trouble or next(fault_errors, None),
             unrecovered=trouble is not None and must_recover,
-            faults=fault_rows,
+            faults=records,
             began_ns=facts.began_ns,
             history=folder.history.read_bytes() if failing else b"",
             config=Recording(folder).config,
@@ -200,12 +199,9 @@ class FaultExecutor:
         return len(nodes_answering(self._cluster, 0.5)) == len(topology.nodes)
 
 
-def _without_heal_timeout(record: FaultRecord) -> dict[str, Any]:
-    """Return a fault's row without the error that its restarted nodes were late. That is the system's failure."""
-    row = record.to_json()
-    if record.hard and record.heal_timed_out:
-        row["error"] = None
-    return row
+def _without_heal_timeout(record: FaultRecord) -> FaultRecord:
+    """Return a fault's record without the error that its restarted nodes were late. That is the system's failure."""
+    return msgspec.structs.replace(record, error=None) if record.hard and record.heal_timed_out else record
 
 
 def _config_of_trial(config: RunConfig, number: int) -> RunConfig:
@@ -213,12 +209,12 @@ def _config_of_trial(config: RunConfig, number: int) -> RunConfig:
     return replace(config, seed=f"{config.seed}/{number}", workload_options=(*config.workload_options, *options))
 
 
-def _list_active_faults(rows: list[dict[str, Any]]) -> list[FaultInterval]:
+def _list_active_faults(records: list[FaultRecord]) -> list[FaultInterval]:
     """Return the period of each fault that took place. One that was not healed lasts until now."""
     return [
-        FaultInterval(row["name"], row["start_ns"], row["stop_ns"] or time.monotonic_ns())
-        for row in rows
-        if row["start_ns"] is not None and row["did"]
+        FaultInterval(record.name, record.requested_ns, record.stop_ns or time.monotonic_ns())
+        for record in records
+        if record.requested_ns is not None and record.did
     ]
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import Any
 
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.reading import open_messages
@@ -35,57 +35,55 @@ class _PrecedingMessage:
     nth: int
 
 
-def recorded_faults(config: RunConfig, results: Results) -> list[tuple[PlannedFault, dict[str, Any]]]:
-    """Return the faults that took place, each with its row in the results. Second 0 is the first operation."""
+def recorded_faults(config: RunConfig, results: Results) -> list[tuple[PlannedFault, FaultRecord]]:
+    """Return the faults that took place, each with its record in the results. Second 0 is the first operation."""
     began_ns = results.began_ns
     if began_ns is None:
         return []
 
-    rows = [dict(row) for row in results.faults if row.get("did") and row.get("start_ns") is not None]
-    return [(_plan_again(row, began_ns, config.duration_s), row) for row in rows]
+    records = [record for record in results.faults if record.did and record.has_begun]
+    return [(_plan_again(record, began_ns, config.duration_s), record) for record in records]
 
 
-def _plan_again(row: Mapping[str, Any], began_ns: int, duration_s: float) -> PlannedFault:
-    """Return a fault with the times and the node that its row in a run's results has."""
-    start_s = max(0.0, (row["start_ns"] - began_ns) / 1e9)
-    stop_s = duration_s if row.get("stop_ns") is None else (row["stop_ns"] - began_ns) / 1e9
-    if row.get("when"):  # its times count from the trigger
+def _plan_again(record: FaultRecord, began_ns: int, duration_s: float) -> PlannedFault:
+    """Return a fault with the times and the node that its record in a run's results has."""
+    start_s = max(0.0, ((record.requested_ns or record.start_ns) - began_ns) / 1e9)
+    stop_s = duration_s if record.stop_ns is None else (record.stop_ns - began_ns) / 1e9
+    if record.when:  # its times count from the trigger
         stop_s -= start_s
         start_s = 0.0
     stop_s = max(min(stop_s, duration_s), start_s + _MIN_FAULT_S)
 
-    name = row["name"]
-    options = dict(row["options"])
-    nodes = row.get("nodes") or []
+    name = record.name
+    options = dict(record.options)
+    nodes = record.nodes
     if len(nodes) == 1:  # replace a random choice with the node that was chosen
         if name.endswith("-one"):
             name = f"{name.removesuffix('-one')}-{nodes[0]}"
         options = {key: nodes[0] if value in ("one", "follower") else value for key, value in options.items()}
 
-    return PlannedFault(name, round(start_s, 3), round(stop_s, 3), options, row.get("when"))
+    return PlannedFault(name, round(start_s, 3), round(stop_s, 3), options, record.when)
 
 
-def trigger_variants(folder: RunFolder, fault: PlannedFault, row: Mapping[str, Any]) -> Iterator[PlannedFault]:
+def trigger_variants(folder: RunFolder, fault: PlannedFault, record: FaultRecord) -> Iterator[PlannedFault]:
     """Yield variants of a fault that wait for a message instead of a time, at most three.
 
-    The messages are the newest rare ones of the 2 s before the fault, and then the newest one of any kind. ``row`` is
-    the fault's row in the results of the run in ``folder``.
+    The messages are the newest rare ones of the 2 s before the fault, and then the newest one of any kind. The
+    ``record`` is that of the fault in the run in ``folder``.
     """
     if fault.when is not None:
         return
-    for message in _find_preceding_messages(folder, row, began_ns=0):
+    for message in _find_preceding_messages(folder, record, began_ns=0):
         yield _with_trigger(fault, f"{message.source}->{message.target} {message.kind}")
 
 
-def with_nth_trigger(
-    folder: RunFolder, fault: PlannedFault, row: Mapping[str, Any], began_ns: int
-) -> PlannedFault | None:
+def with_nth_trigger(folder: RunFolder, fault: PlannedFault, record: FaultRecord, began_ns: int) -> PlannedFault | None:
     """Return the fault with a trigger: the message that preceded it, counted from the first operation.
 
     This is the newest rare message of the last 2 s, or else an append. It may be on any link, because another node may
     be the leader next time. Returns None if there was no message.
     """
-    for message in _find_preceding_messages(folder, row, began_ns):
+    for message in _find_preceding_messages(folder, record, began_ns):
         if message.nth == 1:
             return _with_trigger(fault, message.kind)
         if message.nth > 1:
@@ -97,9 +95,9 @@ def _with_trigger(fault: PlannedFault, when: str) -> PlannedFault:
     return replace(fault, start_s=0.0, stop_s=fault.stop_s - fault.start_s, when=when)
 
 
-def _find_preceding_messages(folder: RunFolder, row: Mapping[str, Any], began_ns: int) -> list[_PrecedingMessage]:
+def _find_preceding_messages(folder: RunFolder, record: FaultRecord, began_ns: int) -> list[_PrecedingMessage]:
     """Return the newest rare messages before a fault, then the newest of all. ``nth`` counts from ``began_ns``."""
-    start_ns = row.get("start_ns")
+    start_ns = record.requested_ns
     if start_ns is None:
         return []
 

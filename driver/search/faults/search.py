@@ -257,7 +257,7 @@ def _save_as_run(trial: FaultTrialResult, config: RunConfig, store: Path) -> Pat
     results = Results(
         valid=Valid.NO,
         checkers=checkers,
-        faults=list(map(dict, trial.faults)),
+        faults=trial.faults,
         began_ns=trial.began_ns,
         config=config.to_json(),
         settled_checks=[check.name for check in list_checks(())],  # all but those of the history

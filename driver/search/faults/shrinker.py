@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -22,6 +22,7 @@ from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES
 from raftmon.driver.search.engine.report import check_scenario_file
 from raftmon.driver.search.faults.recorded import recorded_faults, trigger_variants
 from raftmon.driver.search.faults.scenario_file import scenario_text, server_spec, steps_of
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.run_folder import RunFolder, check_store, find_run
@@ -265,8 +266,8 @@ class _ShrinkPasses:
 
         # Let each remaining fault wait for a message instead of a time, which is more repeatable.
         for index, recorded_index in enumerate(needed):
-            _fault, row = self._recorded[recorded_index]
-            self._replace_time_with_trigger(index, row)
+            _fault, record = self._recorded[recorded_index]
+            self._replace_time_with_trigger(index, record)
 
     def _try_faults(self, indexes: list[int]) -> list[int] | None:
         faults = [self._recorded[index][0] for index in indexes]
@@ -287,11 +288,11 @@ class _ShrinkPasses:
 
         self.config = self._shrinker.simplify(self.config, variants, attempt)
 
-    def _replace_time_with_trigger(self, index: int, row: Mapping[str, Any]) -> None:
-        """Let one fault wait for a message, if the run then still fails. ``row`` is from the original results."""
+    def _replace_time_with_trigger(self, index: int, record: FaultRecord) -> None:
+        """Let one fault wait for a message, if the run then still fails. ``record`` is from the original run."""
 
         def variants(fault: PlannedFault) -> Iterator[PlannedFault]:
-            return trigger_variants(self._folder, fault, row)
+            return trigger_variants(self._folder, fault, record)
 
         def attempt(fault: PlannedFault) -> PlannedFault | None:
             faults = [*self.faults[:index], fault, *self.faults[index + 1 :]]

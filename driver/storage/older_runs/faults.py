@@ -22,11 +22,11 @@ UNKNOWN_ID = "?"
 _LONGEST_START_NS = 500_000_000  # from a fault's first rule to its record
 
 
-def upgrade_fault_row(row: Any) -> Any:
+def upgrade_fault_row(row: dict[str, Any]) -> dict[str, Any]:
     """Return a row of ``faults`` in results.json with today's fields, except for its id."""
-    if not isinstance(row, dict) or "id" in row:
+    if "id" in row:
         return row
-    fault = dict(row)
+    fault = {"hard": "unclear", **row}
     if isinstance(row.get("receipt"), str):  # the first releases had the evidence beside the verdict
         fault["receipt"] = {"verdict": row["receipt"], "sentence": row.get("shown_by") or ""}
     if isinstance(cuts := fault.pop("cuts", None), list):

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.storage.older_runs.counters import upgrade_counters
+from raftmon.driver.storage.older_runs.faults import upgrade_fault_row
 from raftmon.setup.errors import InputError
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ def _list_settled_checks(test: Any) -> list[str]:
 def upgrade_facts(content: Mapping[str, Any], read_history: Callable[[], History]) -> dict[str, Any]:
     """Return the content of a ``facts.json`` of any release with today's fields. ``content`` stays as it is."""
     facts = dict(content)
-    _upgrade_rows(facts, "faults", _upgrade_receipt)
+    _upgrade_rows(facts, "faults", upgrade_fault_row)
     if "exits" not in facts and "stayed_down" in facts:  # the other ends were not recorded
         facts["exits"] = facts["stayed_down"]
         usual = {"exit_code": None, "how": "by itself", "grace_s": 0.0, "stayed_down": True}
@@ -92,13 +93,6 @@ def upgrade_facts(content: Mapping[str, Any], read_history: Callable[[], History
 def _upgrade_rows(content: dict[str, Any], name: str, upgrade: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
     if isinstance(rows := content.get(name), list):
         content[name] = [upgrade(row) if isinstance(row, dict) else row for row in rows]
-
-
-def _upgrade_receipt(fault: dict[str, Any]) -> dict[str, Any]:
-    """The first releases had the verdict of a receipt as a text, and its evidence beside it."""
-    if not isinstance(fault.get("receipt"), str):
-        return fault
-    return fault | {"receipt": {"verdict": fault["receipt"], "sentence": fault.get("shown_by") or ""}}
 
 
 def _count_unread_keys(wanted: int, made: int, read_history: Callable[[], History]) -> int:

@@ -8,6 +8,7 @@ import pytest
 from raftmon.driver.analysis.run_diff import differences, first_difference, likeliest_naming
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.search.faults.recorded import trigger_variants, with_nth_trigger
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.raft.database.store import MessageStore
@@ -75,11 +76,15 @@ def test_a_fault_waits_for_the_rare_message_before_it_or_counts_appends(tmp_path
     appends = [("MsgApp", "n1", "n2")] * 5
     folder = run(tmp_path, [*appends[:2], ("MsgVote", "n2", "n3"), *appends]).folder
     fault = PlannedFault("halves", 0.3, 1.3)
-    row = {"start_ns": 450_000_000}
+    row = FaultRecord("halves", requested_ns=450_000_000)
     found = [one.when for one in trigger_variants(folder, fault, row)]
     assert found == ["n2->n3 MsgVote", "n1->n2 MsgApp"]
     assert all(one.stop_s == 1.0 for one in trigger_variants(folder, fault, row))
     assert with_nth_trigger(folder, fault, row, 0).when == "MsgVote"
-    assert with_nth_trigger(folder, fault, {"start_ns": 5_000_000_000}, 0) is None  # nothing of late
-    assert with_nth_trigger(folder, fault, {"start_ns": 250_000_000}, 150_000_000).when == "MsgApp"
-    assert with_nth_trigger(folder, fault, {"start_ns": 250_000_000}, 0).when == "MsgApp nth 2"
+    assert (
+        with_nth_trigger(folder, fault, FaultRecord("halves", requested_ns=5_000_000_000), 0) is None
+    )  # nothing of late
+    assert (
+        with_nth_trigger(folder, fault, FaultRecord("halves", requested_ns=250_000_000), 150_000_000).when == "MsgApp"
+    )
+    assert with_nth_trigger(folder, fault, FaultRecord("halves", requested_ns=250_000_000), 0).when == "MsgApp nth 2"

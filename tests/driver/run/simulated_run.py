@@ -10,6 +10,7 @@ from raftmon.driver.run import run, runner
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.storage import run_folder
 from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import FACTS, RESULTS, find_run
@@ -58,7 +59,7 @@ class FakeFaults:
     """Replaces ``FaultWorkers``."""
 
     def __init__(self, reach, cluster, planned):
-        self.records = planned
+        self.records = [FaultRecord(fault.name) for fault in planned]
         self.begin = cluster.begin_clock
         self._reach = reach
 

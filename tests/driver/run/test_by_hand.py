@@ -4,13 +4,14 @@ from pathlib import Path
 
 import orjson
 
-from raftmon.driver.analysis.results.shown_faults import list_shown_faults
+from raftmon.driver.analysis.results.shown_faults import describe_length, describe_peers
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.finish import note_session
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
+from tests.driver.analysis.results.test_shown_faults import show
 from tests.support.recordings import judge_anew
 
 S = 1_000_000_000
@@ -42,8 +43,8 @@ def test_a_kill_and_a_pause_are_told_with_their_times(tmp_path: Path) -> None:
             {"event": "node resumed", "node": "n2", "time_ns": 14 * S},
         ],
     )
-    shown = list_shown_faults(Results(**facts.list_facts()), Recording(run).log)
-    told = [((each.period.start_ns - facts.began_ns) / S, each.fault.did, each.length) for each in shown]
+    shown = show(Results(**facts.list_facts()), Recording(run).log)
+    told = [((each.period.start_ns - facts.began_ns) / S, each.did, describe_length(each)) for each in shown]
     assert told == [(2, "killed n1", "to the end"), (3, "paused n2", "for 1.0 s")]
 
 
@@ -57,16 +58,16 @@ def test_each_kill_says_what_the_peers_saw_if_the_run_has_recorded_it(tmp_path: 
             {"event": "node killed", "node": "n3", "time_ns": 14 * S},
         ],
     )
-    remarks = [shown.remark for shown in list_shown_faults(Results(**facts.list_facts()), Recording(run).log)]
+    remarks = [describe_peers(shown) for shown in show(Results(**facts.list_facts()), Recording(run).log)]
     assert remarks == ["; peers saw silence", "; peers saw resets", ""]
 
 
 def test_what_a_fault_did_is_not_told_twice_and_what_the_user_did_meanwhile_is_told(tmp_path: Path) -> None:
     fault = FaultRecord("kill-leader", 11 * S, 15 * S, "killed n1", id="f1", nodes=("n1",))
-    facts = RunFacts(began_ns=9 * S, faults=[fault.to_json()])
+    facts = RunFacts(began_ns=9 * S, faults=[fault])
     killed = {"event": "node killed", "time_ns": 11 * S}
     session(tmp_path, [{**killed, "node": "n1", "fault_id": "f1"}, {**killed, "node": "n2"}], facts=facts)
-    assert [one["name"] for one in facts.faults] == ["kill-leader", "kill-n2"]
+    assert [one.name for one in facts.faults] == ["kill-leader", "kill-n2"]
     assert facts.began_ns == 9 * S
 
 
@@ -80,7 +81,7 @@ def test_a_session_with_nothing_but_a_rule_does_not_count_from_the_boot(tmp_path
     (tmp_path / "monitor.json").write_bytes(orjson.dumps({"rule_windows": [window]}))
     run, facts = session(tmp_path, [], operations=0)
     assert facts.began_ns == 4873 * S
-    assert list_shown_faults(judge_anew(run, facts), Recording(run).log) == []
+    assert show(judge_anew(run, facts), Recording(run).log) == []
 
 
 def test_what_follows_a_kill_is_not_said_to_come_without_faults(tmp_path: Path) -> None:

@@ -141,9 +141,9 @@ def test_faults_are_done_and_healed_and_the_verdict_stands(tmp_path: Path):
     folder, results = execute(settings, tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
     cut, kill = results.faults
-    assert cut["did"].startswith("cut n")
-    assert kill["did"].startswith("killed n")
-    assert all(fault["health_before"] and fault["health_after"] for fault in results.faults)
+    assert cut.did.startswith("cut n")
+    assert kill.did.startswith("killed n")
+    assert all(fault.health_before and fault.health_after for fault in results.faults)
     assert results.leader_after.term > results.leader_before.term
     said = [event for event in map(orjson.loads, folder.events.read_bytes().splitlines()) if event["event"] == "status"]
     assert [event["node"] for event in said if event["role"] == "leader"][-1] == results.leader_after.leader

@@ -93,7 +93,7 @@ def test_a_fault_that_outlasts_the_work_is_announced_healed_and_recorded(simulat
 
     assert simulated_run.messages[0].startswith("kill-leader will be cut short")
     assert "healing" in simulated_run.steps
-    assert [fault["name"] for fault in facts.faults] == ["kill-leader"]
+    assert [fault.name for fault in facts.faults] == ["kill-leader"]
 
 
 def test_the_end_mentions_decoding_if_messages_are_recorded(simulated_run):
@@ -247,7 +247,7 @@ def test_an_interactive_run_has_no_clients_and_records_what_the_user_did(simulat
         "judging",
         "writing the report",
     ]
-    assert [fault["name"] for fault in facts.faults] == ["kill-n2"]
+    assert [fault.name for fault in facts.faults] == ["kill-n2"]
     assert facts.running == []
     assert not facts.interrupted
     assert len(read_events(simulated_run.folder, "cluster down")) == 1

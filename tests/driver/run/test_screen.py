@@ -8,11 +8,9 @@ from typing import Any
 from rich.console import Console
 
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.run import screen as screen_module
 from raftmon.driver.run.progress import PHASES
 from raftmon.driver.run.screen import RunScreen
-from tests.support.counters import make_counters
 from tests.support.results import make_results
 
 MONITOR = {"packets": 1200, "truncated": 3, "dropped": 5, "queue_kernel_dropped": 2, "queue_user_dropped": 1}
@@ -137,7 +135,7 @@ def test_repeated_signals_share_a_line_and_leave_room_for_a_later_kill():
 
 def test_a_rule_that_was_in_force_for_a_time_stands_among_the_faults_with_its_terms():
     window = {"name": "r1", "rule": "n1->n2 drop", "start_ns": 3 * 10**9, "stop_ns": 5 * 10**9, "hits": 9, "links": []}
-    rows = [{**row, "leader_terms": [2, 7]} for row in rule_windows(make_counters({"rule_windows": [window]}))]
+    rows = [{"name": "rule r1", "start_ns": window["start_ns"], "leader_terms": [2, 7]}]
     text = shown({**RESULTS, "began_ns": 10**9, "rule_windows": rows}, rule_windows=[window])
     assert "2.0s  rule r1: n1->n2 drop (acted on 9) for 2.0 s; term 2 → 7" in text
 

@@ -16,6 +16,7 @@ from raftmon.driver.analysis.verdict.liberties import LeftOut, excuse_forced_nod
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.fault_record import ReceiptRow
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Liberties, RunFacts
 from raftmon.driver.storage.results import TestRow as Row
@@ -70,7 +71,7 @@ def test_a_test_gets_the_worst_of_its_verdicts(run):
 
 
 def test_a_fault_without_its_effect_makes_it_unknown(run):
-    run.facts.faults[0]["receipt"] = {"verdict": "mismatch", "sentence": "n3 sent packets"}
+    run.facts.faults[0].receipt = ReceiptRow("mismatch", "n3 sent packets")
     assert judge(run) is Valid.UNKNOWN
 
 

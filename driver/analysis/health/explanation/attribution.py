@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence, Set
 from typing import NamedTuple
 
-from raftmon.driver.analysis.faults import ActedFault
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.sizes import find_held_packets, find_least_delay_s
@@ -15,6 +14,7 @@ from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.sight import Sight
 from raftmon.driver.analysis.health.visibility.timing import STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.mechanisms import Mechanism
 
@@ -65,7 +65,7 @@ def _has_kept_running(traffic: PeerTraffic, symptom: Symptom) -> bool:
 
 def find_injections(
     traffic: PeerTraffic, reading: SymptomCauses, members: Set[str], period: Interval
-) -> list[ActedFault]:
+) -> list[FaultRecord]:
     """Return what raftmon did to these members in a period, if it has the kind and the size of a symptom."""
     symptom = reading.symptom
     mechanisms = {each for cause in reading.causes for each in cause.traits.mechanisms}
@@ -115,12 +115,12 @@ def find_origin(traffic: PeerTraffic, reading: SymptomCauses) -> TroubleOrigin:
 
 
 def select_injections(
-    injections: Sequence[ActedFault],
+    injections: Sequence[FaultRecord],
     members: Collection[str],
     start_ns: int,
     end_ns: int,
     mechanisms: Collection[str] = (),
-) -> list[ActedFault]:
+) -> list[FaultRecord]:
     """Return what raftmon did to any of these members during a period, what began with the period first.
 
     With ``mechanisms``, return only what can have acted in one of these ways.
@@ -134,7 +134,7 @@ def select_injections(
     return sorted(matching, key=lambda each: (each.start_ns > start_ns + _ONSET_NS, abs(each.start_ns - start_ns)))
 
 
-def _coincides(injection: ActedFault, start_ns: int, end_ns: int) -> bool:
+def _coincides(injection: FaultRecord, start_ns: int, end_ns: int) -> bool:
     """Whether an injection acted during a period, or just before it. TCP backs off for as long as a fault lasted."""
     stop_ns = injection.stop_ns or end_ns
     return injection.start_ns < end_ns and start_ns <= stop_ns + min(stop_ns - injection.start_ns, _AFTERMATH_NS)

@@ -8,7 +8,6 @@ from dataclasses import replace
 
 from raftmon.driver.analysis.account.reading import read_packets, read_raft
 from raftmon.driver.analysis.account.record import Account, Tenure
-from raftmon.driver.analysis.faults import ActedFault, CutPeriod
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval, merge_series
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
@@ -17,6 +16,7 @@ from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.incidents.phases import Investigation
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.histories.outage import Outage
+from raftmon.driver.storage.fault_record import CutPeriod, FaultRecord
 from raftmon.driver.storage.incidents import Incident, order_incidents
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.numeric_order import sort_numerically
@@ -93,7 +93,7 @@ def _infer_tenures(traffic: PeerTraffic) -> Iterator[Tenure]:
         yield Tenure(leader, 0, start_ns, NEVER if group is groups[-1] else stop_ns, traffic.members)
 
 
-def _to_fault(traffic: PeerTraffic, trouble: Trouble) -> ActedFault:
+def _to_fault(traffic: PeerTraffic, trouble: Trouble) -> FaultRecord:
     """Return a trouble as something that acted. Its signs recur only now and then, so it may span a longer time."""
     start_s, end_s = trouble.period
     for silence in _list_silences(traffic, [trouble], trouble.member, traffic.stall_s):
@@ -112,4 +112,4 @@ def _to_fault(traffic: PeerTraffic, trouble: Trouble) -> ActedFault:
         ends = [{member, peer} for member in trouble.members for peer in trouble.peers]
     cuts = tuple(CutPeriod(start_ns, stop_ns, frozenset(each)) for each in ends if trouble.cause.traits.silences)
     mechanisms = frozenset([Mechanism.KILL] if trouble.cause is Cause.DEAD else [])
-    return ActedFault(name, start_ns, stop_ns, name, nodes=frozenset(trouble.members), mechanisms=mechanisms, cuts=cuts)
+    return FaultRecord(name, start_ns, stop_ns, name, nodes=tuple(trouble.members), mechanisms=mechanisms, cuts=cuts)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from raftmon.driver.analysis.faults import ActedFault
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.storage.fault_record import FaultRecord
 
 
 class TroubleOrigin(Enum):
@@ -37,7 +37,7 @@ class Trouble:
     period: Interval
     symptom: Symptom
     peers: tuple[str, ...] = ()  # the other ends of all links with this trouble
-    injections: tuple[ActedFault, ...] = ()
+    injections: tuple[FaultRecord, ...] = ()
     origin: TroubleOrigin = TroubleOrigin.CLUSTER
     is_logged: bool = False  # ``period`` is exact
     ignored_leader: str = ""  # that got no reply from the member during ``period``

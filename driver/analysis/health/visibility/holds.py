@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from raftmon.driver.analysis.faults import ActedFault
 from raftmon.driver.analysis.health.columns.series import Column, Delays, Series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.visibility.timing import PROMPT_S
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.mechanisms import Mechanism
 
@@ -37,7 +37,7 @@ class HeldMessages(NamedTuple):
 
 
 def read_held_messages(
-    database: sqlite3.Connection, zero_ns: int, injections: Sequence[ActedFault]
+    database: sqlite3.Connection, zero_ns: int, injections: Sequence[FaultRecord]
 ) -> Iterator[HeldMessages]:
     """Yield the messages that rules held back. One counts for its rule's delay, or until the next of its kind."""
     for source, target, kind, action in database.execute(_HELD_BACK).fetchall():
@@ -53,7 +53,7 @@ def read_held_messages(
         yield HeldMessages((source, target), kind, action, Delays(sent.time_s, packet, lengths_s)[is_held > 0])
 
 
-def _find_stated_delays(times_ns: Column, link: Link, injections: Sequence[ActedFault]) -> Column:
+def _find_stated_delays(times_ns: Column, link: Link, injections: Sequence[FaultRecord]) -> Column:
     """Return for each time the longest delay of a rule on a link's messages, or 0."""
     delays_s = np.zeros(len(times_ns))
     for each in injections:

@@ -88,7 +88,7 @@ def _find_period(recording: Recording, network: PeerNetwork) -> Interval | None:
     if not recording.has_folder or recording.began_ns is None:
         return period
 
-    faults_ns = [fault.get("start_ns") for fault in recording.results.faults]
+    faults_ns = [fault.requested_ns for fault in recording.results.faults]
     start_ns = min([recording.began_ns, *(time_ns for time_ns in faults_ns if time_ns)])
     start_s = (start_ns - recording.zero_ns) / 1e9 - _LEAD_IN_S
     if start_s < period.start_s and (

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from raftmon.driver.analysis.account.reading import list_freezes
-from raftmon.driver.analysis.faults import ActedFault, read_faults
 from raftmon.driver.analysis.results.outages import recall_incidents
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.bottleneck import BottleneckWords, describe_bottleneck
@@ -30,7 +30,7 @@ class RunRecords:
     """The records of a run or an attached monitor. For a capture, all are empty."""
 
     log: RunLog = field(default_factory=RunLog)
-    injections: Sequence[ActedFault] = ()
+    injections: Sequence[FaultRecord] = ()
     incidents: Sequence[Incident] | None = None  # None without clients
     is_own_cluster: bool = False  # raftmon started the nodes, so they share this machine
     disturbances: Sequence[str] = ()  # as the verdict states them
@@ -43,7 +43,6 @@ def read_run(recording: Recording) -> RunRecords:
     """Return the records in a recording's folder."""
     if not recording.has_folder:
         return RunRecords()
-    folder = recording.folder
     results = recording.results
     incidents = recall_incidents(recording, results)
     counters = results.monitor
@@ -53,7 +52,7 @@ def read_run(recording: Recording) -> RunRecords:
     log = recording.log
     return RunRecords(
         log=log,
-        injections=read_faults(folder),
+        injections=[fault for fault in recording.faults if fault.has_acted],
         incidents=incidents if incidents or results.operations else None,
         is_own_cluster=bool(results.config) and not recording.is_attached,
         disturbances=results.disturbed,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 
-from raftmon.driver.analysis.faults import ActedFault
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.condition import find_course
@@ -21,6 +20,7 @@ from raftmon.driver.analysis.health.words.quantities import format_delay, format
 from raftmon.driver.analysis.health.words.wordings import WORDINGS
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import enumerate_nodes, enumerated
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.setup.util.mechanisms import Mechanism
 
 _MOST_QUOTED_CHARS = 240  # the rules of a directed test take more. The timeline has their texts
@@ -91,7 +91,7 @@ def _is_general_slowness(trouble: Trouble) -> bool:
     return trouble.cause.traits.is_slowness and len(trouble.members) > 1
 
 
-def quote_injections(injections: Sequence[ActedFault], most_chars: float = math.inf) -> str:
+def quote_injections(injections: Sequence[FaultRecord], most_chars: float = math.inf) -> str:
     """Return each injection with what it did. If that takes too many characters, return only the names."""
     text = "; ".join(dict.fromkeys(each.quote for each in injections))
     return text if len(text) <= most_chars else enumerated(list(dict.fromkeys(fault.label for fault in injections)))

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cached_property
 
-from raftmon.driver.analysis.faults import read_faults
 from raftmon.driver.analysis.messages.operations.calls import ClientCall
 from raftmon.driver.analysis.messages.operations.log_path import LogPath, list_transaction_writes
 from raftmon.driver.analysis.messages.operations.lookup import MessageLookup
@@ -28,7 +27,7 @@ class OperationTracer:
         self._lookup = MessageLookup(recording)
         self._log_path = LogPath(self._lookup, to_all_nodes=to_all_nodes)
         self._log = recording.log
-        self._faults = read_faults(recording.folder)
+        self._faults = [fault for fault in recording.faults if fault.has_acted]
 
     @cached_property
     def _read_path(self) -> ReadPath:

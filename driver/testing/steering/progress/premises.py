@@ -32,7 +32,7 @@ def is_cluster_intact(cluster: TestCluster) -> bool:
 def _is_damaged(cluster: TestCluster) -> bool:
     inner = cluster.inner
     records = [*cluster.activity.faults, *(inner.damages if isinstance(inner, ObservedCluster) else ())]
-    if exceeds_promises([record.to_json() for record in records], len(cluster.nodes), hooks(inner.adapter).survives):
+    if exceeds_promises(list(records), len(cluster.nodes), hooks(inner.adapter).survives):
         return True
     return inner.monitor is not None and bool(describe_changed_data(read_counters(inner.monitor)))
 

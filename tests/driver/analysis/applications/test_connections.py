@@ -5,11 +5,12 @@ import socket
 import pytest
 
 from raftmon.driver.analysis.applications.connections import WaitFinder
-from raftmon.driver.checkers.availability.checker import Availability, FaultWindow, measure_quorum_loss_ms
+from raftmon.driver.checkers.availability.checker import Availability, measure_quorum_loss_ms
 from raftmon.driver.checkers.availability.plain_summary import describe_service
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.results import RunFacts
 from raftmon.monitor.packets.tcp_table import Segment
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
@@ -93,7 +94,7 @@ def test_idle_clients_do_not_hide_a_lost_quorum(paused, sentence):
     log = RunLog([NodeKilled(node="n1", time_ns=S), *pause])
     lost_ms = measure_quorum_loss_ms(log, TOPOLOGY.node_names(), 0, 9 * S)
     consistent = [Result(Valid.YES, "register", "valid")]
-    checker = Availability([FaultWindow("kill-n1", S, None)], consistent, outage_ms=0, quorum_lost_ms=lost_ms)
+    checker = Availability([FaultRecord("kill-n1", S, None)], consistent, outage_ms=0, quorum_lost_ms=lost_ms)
 
     result = checker.check(writes((0, 0), (9, 9)))
 

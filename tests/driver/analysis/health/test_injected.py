@@ -1,16 +1,16 @@
 """Which of raftmon's faults and rules are given as the cause of a finding."""
 
-from raftmon.driver.analysis.faults import ActedFault, list_faults
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.explanation.attribution import select_injections
 from raftmon.driver.analysis.health.words.findings import quote_injections
-from raftmon.driver.storage.results import RunFacts
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.setup.util.run_log import RunLog
 from tests.support.counters import make_counters
+from tests.support.faults import list_faults
 
 MS = 1_000_000
-UNKNOWN = ActedFault("rule mine", 100, None, "")
-KILL = ActedFault("kill-leader", 90, 200, "killed n2", nodes=frozenset({"n2"}), mechanisms=frozenset({"kill"}))
+UNKNOWN = FaultRecord("rule mine", 100, None, "")
+KILL = FaultRecord("kill-leader", 90, 200, "killed n2", nodes=frozenset({"n2"}), mechanisms=frozenset({"kill"}))
 
 
 def test_the_kill_alone_is_the_cause_of_a_dead_member():
@@ -23,16 +23,16 @@ def test_a_rule_with_unknown_effects_may_be_the_cause_of_a_dead_member_that_no_f
 
 
 def test_what_began_after_a_trouble_is_not_its_first_cause():
-    disk = ActedFault("slow-disk", 2100 * MS, None, "")
-    later = ActedFault("rule mine", 3300 * MS, None, "")
+    disk = FaultRecord("slow-disk", 2100 * MS, None, "")
+    later = FaultRecord("rule mine", 3300 * MS, None, "")
     assert select_injections([later, disk], {"n2"}, 2900 * MS, 7400 * MS) == [disk, later]
 
 
 def test_a_pause_is_not_the_cause_of_connections_that_a_rule_rejected():
-    pause = ActedFault(
+    pause = FaultRecord(
         "pause-majority", 3000 * MS, 5100 * MS, "", nodes=frozenset({"n1"}), mechanisms=frozenset({"pause"})
     )
-    rule = ActedFault("rule r1", 5000 * MS, None, "", nodes=frozenset({"n1", "n3"}), mechanisms=frozenset({"reject"}))
+    rule = FaultRecord("rule r1", 5000 * MS, None, "", nodes=frozenset({"n1", "n3"}), mechanisms=frozenset({"reject"}))
     assert select_injections([pause, rule], {"n1"}, 3000 * MS, 9000 * MS, Cause.REFUSED.traits.mechanisms) == [rule]
 
 
@@ -40,7 +40,7 @@ def read_rules(count):
     """Return the injections of a run in which so many rules acted."""
     window = {"rule": "n1->n2 and MsgApp drop", "start_ns": 1, "stop_ns": 2, "hits": 3, "links": []}
     windows = [{**window, "name": f"r{number + 1}"} for number in range(count)]
-    return list_faults(RunFacts(), RunLog([]), make_counters({"rule_windows": windows}))
+    return list_faults([], RunLog([]), make_counters({"rule_windows": windows}))
 
 
 def test_a_few_rules_are_quoted_once():

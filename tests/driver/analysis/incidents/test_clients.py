@@ -5,12 +5,12 @@ import json
 import pytest
 
 from raftmon.driver.analysis.account.record import Account, Packets
-from raftmon.driver.analysis.faults import ActedFault, CutPeriod
 from raftmon.driver.analysis.messages.links import Contact
 from raftmon.driver.analysis.results import outages
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage import shared_copy
+from raftmon.driver.storage.fault_record import CutPeriod, FaultRecord
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.events import ClientsStalled, NodeKilled, NodeStarted, Status
@@ -87,7 +87,7 @@ def test_an_outage_in_which_no_read_is_tried_is_told_once(measure):
 def test_a_reported_failover_is_due_only_to_what_hit_the_leader_as_it_began(measure, killed_ms, causes):
     reports = [(0, "n1", "leader"), (2400, "n1", "silent"), (6100, "n2", "leader")]
     log = RunLog(Status(node=node, role=role, time_ns=at_ms * MS) for at_ms, node, role in reports)
-    kill = ActedFault("kill", killed_ms * MS, None, "kill", cuts=(CutPeriod(killed_ms * MS, None, frozenset(["n1"])),))
+    kill = FaultRecord("kill", killed_ms * MS, None, "kill", cuts=(CutPeriod(killed_ms * MS, None, frozenset(["n1"])),))
     downtime = measure(["read"], lambda _, _f, ms: 2000 <= ms < 6000 and "no", log=log, faults=[kill])
     first = downtime.incidents[0].phases[0]
     assert (first.kind, first.causes) == ("failover", causes)
@@ -96,7 +96,7 @@ def test_a_reported_failover_is_due_only_to_what_hit_the_leader_as_it_began(meas
 def test_a_restart_lasts_until_the_first_response(measure):
     up = Status(node="n3", role="follower", time_ns=4050 * MS)
     log = RunLog([NodeKilled(node="n3", time_ns=2000 * MS), NodeStarted(node="n3", time_ns=4000 * MS), up])
-    kill = ActedFault("kill", 2000 * MS, 4000 * MS, "kill", cuts=(CutPeriod(2000 * MS, 4000 * MS, frozenset(["n3"])),))
+    kill = FaultRecord("kill", 2000 * MS, 4000 * MS, "kill", cuts=(CutPeriod(2000 * MS, 4000 * MS, frozenset(["n3"])),))
     downtime = measure(
         ["read"], lambda node, _, ms: node == "n3" and 2000 <= ms < 5000 and "no", log=log, faults=[kill]
     )
@@ -109,7 +109,7 @@ def test_a_restart_lasts_until_the_first_response(measure):
 )
 def test_a_freeze_of_the_whole_run_is_no_time_of_a_fault(measure, freezes, kinds):
     log = RunLog([ClientsStalled(host="c1", time_ns=3000 * MS, length_ns=2000 * MS)])
-    pause = ActedFault(
+    pause = FaultRecord(
         "pause", 2000 * MS, 6000 * MS, "pause", cuts=(CutPeriod(2000 * MS, 6000 * MS, frozenset(["n3"])),)
     )
     known = {"log": log, "faults": [pause], "freezes": freezes}
@@ -127,7 +127,7 @@ def test_a_copy_to_share_has_no_error_that_an_incident_quotes(measure):
 
 
 def kill(node, start_ms):
-    return ActedFault("kill", start_ms * MS, None, "kill", cuts=(CutPeriod(start_ms * MS, None, frozenset([node])),))
+    return FaultRecord("kill", start_ms * MS, None, "kill", cuts=(CutPeriod(start_ms * MS, None, frozenset([node])),))
 
 
 def test_the_error_of_a_dead_node_does_not_explain_the_outage_of_the_cluster(measure):
@@ -139,7 +139,7 @@ def test_the_error_of_a_dead_node_does_not_explain_the_outage_of_the_cluster(mea
 
 
 def test_a_call_that_is_refused_has_its_error_in_the_evidence(measure):
-    mine = ActedFault("mine", 2000 * MS, 6000 * MS, "it names no node")
+    mine = FaultRecord("mine", 2000 * MS, 6000 * MS, "it names no node")
     (incident,) = measure(["read"], lambda _, _f, at_ms: 2000 <= at_ms < 6000 and "no way", faults=[mine]).incidents
     assert "a client asked n1, and was refused: no way" in incident.format_evidence()
     assert incident.causes == ("mine",)
@@ -165,7 +165,7 @@ def test_a_failover_without_messages_is_split(measure, monkeypatch, dial_ms, dis
     reports = [(0, "n1", "leader"), (2400, "n1", "silent"), (5100, "n3", "silent"), (6100, "n2", "leader")]
     log = RunLog(Status(node=node, role=role, time_ns=at_ms * MS) for at_ms, node, role in reports)
     place = {"nodes": frozenset(["n3"]), "mechanisms": frozenset([Mechanism.DISK])}
-    disk = ActedFault("disk", 2100 * MS, disk_until_ms * MS, "", wait_ns=600 * MS, **place)
+    disk = FaultRecord("disk", 2100 * MS, disk_until_ms * MS, "", wait_ns=600 * MS, **place)
     known = {
         "log": log,
         "faults": [kill("n1", 2000), disk][: 2 if disk_until_ms else 1],

@@ -1,20 +1,20 @@
 """The phases of an outage, from made-up messages. n1 leads term 2 until 1 s."""
 
 import pytest
+from msgspec.structs import replace
 
 from raftmon.driver.analysis.account import reading
 from raftmon.driver.analysis.account.reading import read_raft
 from raftmon.driver.analysis.account.record import Account, Packets, TcpStall
 from raftmon.driver.analysis.account.words import describe_election, describe_refusals
-from raftmon.driver.analysis.faults import ActedFault, CutPeriod, InForce, list_faults
 from raftmon.driver.analysis.incidents.phases import Investigation
 from raftmon.driver.analysis.messages.links import Contact, LinkHold
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outage import Outage
+from raftmon.driver.storage.fault_record import CutPeriod, FaultRecord, InForce
 from raftmon.driver.storage.incidents import Incident, PhaseKind, tell_incidents
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import RunFacts
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.events import MemberChanged, NodeStarted, OperationCalled, RuleSignalled, RunStarted, Status
@@ -25,12 +25,12 @@ from tests.driver.analysis.messages.recordings import record
 from tests.driver.analysis.results.test_outages import FACTS, ask
 from tests.monitor.raft.wire import message
 from tests.support.counters import make_counters
-from tests.support.results import make_results
+from tests.support.faults import list_faults
 
 
 def cut(name, start_ms, stop_ms, *ends):
     cuts = tuple(CutPeriod(start_ms * MS, stop_ms * MS, frozenset(each.split())) for each in ends)
-    return ActedFault(name, start_ms * MS, stop_ms * MS, name, cuts=cuts)
+    return FaultRecord(name, start_ms * MS, stop_ms * MS, name, cuts=cuts)
 
 
 KILL = cut("kill", 1010, 9000, "n1")
@@ -63,7 +63,7 @@ def test_a_failover_has_its_timeout_its_failed_elections_and_its_winner(explain)
         message("MsgPreVote", "n3", "n2", 3, index=9, log_term=2, at_ms=1800),
         message("MsgPreVoteResp", "n2", "n3", 2, reject=True, at_ms=1801),
     ]
-    mild = ActedFault("rule r1", 0, None, "delay", delay_s=0.02)
+    mild = FaultRecord("rule r1", 0, None, "delay", delay_s=0.02)
     incident = explain(None, 2.31, [*refused, *elect_n2()], mild, KILL)
     assert str(incident).splitlines() == [
         "the whole cluster served no client for 1.3 s, starting at 1.0 s, due to kill",
@@ -158,7 +158,7 @@ def test_the_time_in_which_a_rule_hides_campaigns_is_no_election_timeout(explain
     unanswered = lead("n1", ["n2"], 2, 1100, 2000, is_answered=False)
     late = message("MsgPreVote", "n3", "n1", 3, at_ms=2400, packet=packet)
     first = explain(
-        None, 2.31, [*unanswered, *elect_n2(), late], ActedFault("rule mine", 1010 * MS, 2100 * MS, "")
+        None, 2.31, [*unanswered, *elect_n2(), late], FaultRecord("rule mine", 1010 * MS, 2100 * MS, "")
     ).phases[0]
     assert (first.kind, first.end_s, first.causes) == ("no-majority", end_s, ("rule mine",))
 
@@ -188,7 +188,7 @@ def elect_n2_later():
 
 def rule(name, start_ms, stop_ms, link, mechanism, **fields):
     known = {"links": frozenset([link]), "mechanisms": frozenset([mechanism]), "is_in_monitor": True}
-    return ActedFault(name, start_ms * MS, stop_ms * MS, name, nodes=frozenset(link.split("->")), **known, **fields)
+    return FaultRecord(name, start_ms * MS, stop_ms * MS, name, nodes=frozenset(link.split("->")), **known, **fields)
 
 
 def hold(link, effect, start_ms, stop_ms, wait_ms=0, **fields):
@@ -208,7 +208,7 @@ def test_a_failed_election_has_no_default_reason(explain, votes, reason):
 def test_a_candidate_that_is_killed_with_its_votes_loses_for_that_reason(explain, rival, count):
     killing = RuleSignalled(node="n3", what="killed", rule="r1", packet_ns=0, done_ns=1502 * MS)
     events = [killing, NodeStarted(node="n3", time_ns=1503 * MS)]
-    faults = list_faults(RunFacts(), RunLog(events), make_counters())
+    faults = list_faults([], RunLog(events), make_counters())
     back = {"n3": [Contact("n3", 1504 * MS, 1, is_answer=False)]}
     messages = [*rival, *VOTES_FOR_N3, *elect_n2_later()]
     incident = explain(None, 2.31, messages, KILL, *faults, events=events, contacts=back)
@@ -245,7 +245,7 @@ def test_a_rule_that_drops_the_votes_prolongs_the_failover(explain):
 def test_a_rule_is_not_blamed_for_what_another_dropped_on_its_link(explain, kind, first_hit_ms, causes):
     mine = rule("rule mine", first_hit_ms, 5000, "n1->n3", Mechanism.MESSAGES, in_force=(InForce(0, None),))
     holds = [hold("n1->n3", RuleEffect.DROP, 1000, 5000, kind="MsgHeartbeat")]
-    assert explain("n3", 3.0, [], mine._replace(kinds=frozenset([kind])), holds=holds).causes == causes
+    assert explain("n3", 3.0, [], replace(mine, kinds=frozenset([kind])), holds=holds).causes == causes
 
 
 @pytest.mark.parametrize(
@@ -268,7 +268,7 @@ def test_a_rule_is_a_cause_only_if_it_held_up_what_the_clients_waited_for(explai
 @pytest.mark.parametrize(("is_of_rate", "cause"), [(False, "jam"), (True, "limit")])
 def test_a_rate_limit_is_blamed_only_for_its_own_queue(explain, effect, is_of_rate, cause):
     limit = rule("limit", 0, 3000, "n1->n3", Mechanism.RATE)
-    jam = limit._replace(name="jam", mechanisms=frozenset([Mechanism.DELAY, Mechanism.LOSS]))
+    jam = replace(limit, name="jam", mechanisms=frozenset([Mechanism.DELAY, Mechanism.LOSS]))
     holds = [hold("n1->n3", effect, 1000, 3000, 900, is_of_rate=is_of_rate)]
     assert explain("n3", 3.0, [], limit, jam, holds=holds).causes == (cause,)
 
@@ -293,15 +293,15 @@ def test_a_stray_loss_leaves_no_backoff(explain, drops, kind):
 
 @pytest.mark.parametrize(("kill_ms", "causes"), [(1010, ("kill",)), (1500, ("disk", "kill"))])
 def test_a_fault_just_before_a_kill_is_blamed_only_if_the_leader_lost_its_majority_first(explain, kill_ms, causes):
-    disk = ActedFault("disk", 905 * MS, None, "disk", nodes=frozenset(["n1"]), mechanisms=frozenset([Mechanism.DISK]))
+    disk = FaultRecord("disk", 905 * MS, None, "disk", nodes=frozenset(["n1"]), mechanisms=frozenset([Mechanism.DISK]))
     assert explain(None, 2.31, list(elect_n2()), disk, cut("kill", kill_ms, 9000, "n1")).causes == causes
 
 
 @pytest.mark.parametrize(("other_stop_ms", "text"), [(4000, "during slow-disk on n3"), (500, "during slow-disk")])
 def test_of_two_faults_with_one_name_the_phase_says_which(explain, other_stop_ms, text):
-    disk = ActedFault("slow-disk", 1000 * MS, 3000 * MS, "disk", mechanisms=frozenset([Mechanism.DISK]))
-    hung = disk._replace(nodes=frozenset(["n3"]), wait_ns=2000 * MS)
-    other = disk._replace(nodes=frozenset(["n2"]), wait_ns=MS, start_ns=0, stop_ns=other_stop_ms * MS)
+    disk = FaultRecord("slow-disk", 1000 * MS, 3000 * MS, "disk", mechanisms=frozenset([Mechanism.DISK]))
+    hung = replace(disk, nodes=frozenset(["n3"]), wait_ns=2000 * MS)
+    other = replace(disk, nodes=frozenset(["n2"]), wait_ns=MS, in_force_ns=0, stop_ns=other_stop_ms * MS)
     assert [phase.text for phase in explain("n3", 3.0, [], other, hung).phases] == [text]
 
 
@@ -340,13 +340,13 @@ def test_a_voter_that_has_not_started_counts_against_the_quorum(explain, role, k
     ids=["connection", "status"],
 )
 def test_the_wait_for_an_election_is_no_part_of_a_restart(explain, sign, text):
-    kill = cut("kill", 1010, 1200, "n1", "n2", "n3")._replace(mechanisms=frozenset([Mechanism.KILL]))
+    kill = replace(cut("kill", 1010, 1200, "n1", "n2", "n3"), mechanisms=frozenset([Mechanism.KILL]))
     _, restart, timeout, _ = explain(None, 2.31, list(elect_n2()), kill, **sign).phases
     assert (restart.text, restart.end_s, timeout.kind) == (text, 1.5, "election-timeout")
 
 
 def test_a_quick_restart_does_not_lengthen_its_kill(explain):
-    kill = cut("kill", 1010, 1200, "n1", "n2", "n3")._replace(mechanisms=frozenset([Mechanism.KILL]))
+    kill = replace(cut("kill", 1010, 1200, "n1", "n2", "n3"), mechanisms=frozenset([Mechanism.KILL]))
     contacts = {node: [Contact(node, 1280 * MS, 1, is_answer=False)] for node in ("n2", "n3")}
     phases = explain(None, 2.31, list(elect_n2()), kill, contacts=contacts).phases
     assert [(each.kind, each.end_s) for each in phases[:2]] == [("no-quorum", 1.2), ("restart", 1.28)]
@@ -354,12 +354,12 @@ def test_a_quick_restart_does_not_lengthen_its_kill(explain):
 
 @pytest.mark.parametrize(("node", "causes"), [("n3", ("slow-disk",)), ("n2", ())])
 def test_a_slow_disk_is_a_cause_only_on_a_node_that_the_clients_need(explain, node, causes):
-    disk = ActedFault("slow-disk", 0, None, "", nodes=frozenset([node]), mechanisms=frozenset([Mechanism.DISK]))
+    disk = FaultRecord("slow-disk", 0, None, "", nodes=frozenset([node]), mechanisms=frozenset([Mechanism.DISK]))
     assert explain("n3", 3.0, [], disk).causes == causes
 
 
 def test_a_fault_on_the_leader_does_not_hide_the_cut_of_the_node_that_deposed_it(explain):
-    disk = ActedFault("slow-disk", 0, None, "", nodes=frozenset(["n1"]), mechanisms=frozenset([Mechanism.DISK]))
+    disk = FaultRecord("slow-disk", 0, None, "", nodes=frozenset(["n1"]), mechanisms=frozenset([Mechanism.DISK]))
     deposal = message("MsgAppResp", "n2", "n1", 3, at_ms=1005)
     assert explain(None, 2.31, [deposal, *elect_n2()], cut("cut", 200, 1004, "n1 n2"), disk).causes == ("cut",)
 
@@ -370,7 +370,7 @@ def inside(name, nodes, wait_ms=0, start_ms=0, **fields):
         "nodes": frozenset(nodes.split()),
         "mechanisms": frozenset([Mechanism.DISK if wait_ms else Mechanism.PAUSE]),
     }
-    return ActedFault(name, start_ms * MS, None, name, wait_ns=wait_ms * MS, **known, **fields)
+    return FaultRecord(name, start_ms * MS, None, name, wait_ns=wait_ms * MS, **known, **fields)
 
 
 @pytest.mark.parametrize(
@@ -394,8 +394,8 @@ def test_a_fault_inside_a_voter_prolongs_failed_elections_only_by_long_waits(exp
     [
         inside("limit", "n3"),
         inside("fast disk", "n1 n2 n3", 20),
-        ActedFault("mine", 0, None, "it names no node"),
-        ActedFault("compact", 0, None, "", nodes=frozenset(["n3"]), mechanisms=frozenset([Mechanism.MAINTENANCE])),
+        FaultRecord("mine", 0, None, "it names no node"),
+        FaultRecord("compact", 0, None, "", nodes=frozenset(["n3"]), mechanisms=frozenset([Mechanism.MAINTENANCE])),
     ],
     ids=lambda fault: fault.name,
 )
@@ -431,9 +431,7 @@ def test_a_fault_on_messages_has_only_the_kind_of_its_own_rule():
     known = {"start_ns": 5, "stop_ns": 9, "links": [], "mechanisms": ["messages"]}
     window = {**known, "name": "fault-lose-1", "rule": "MsgApp drop", "hit_links": ["n1->n2"], "hit_kinds": ["MsgApp"]}
     counters = {"rule_windows": [window], "rule_owners": {"fault-lose-1": "fault"}}
-    (fault,) = list_faults(
-        {"faults": [{**known, "name": "lose-messages", "did": "lost"}]}, RunLog(), make_counters(counters)
-    )
+    (fault,) = list_faults({"faults": [{**known, "name": "lose-messages", "did": "lost"}]}, RunLog(), counters)
     assert fault.kinds == {"MsgApp"}
 
 
@@ -444,14 +442,14 @@ def test_a_fault_on_messages_has_only_the_kind_of_its_own_rule():
 def test_a_rule_of_the_topology_has_the_name_of_its_option(owner, topology, name):
     window = {"name": "loss-1", "rule": "all loss 5%", "start_ns": 1, "stop_ns": None, "links": [], "hits": 9}
     counters = {"rule_windows": [window], "rule_owners": {"loss-1": owner}}
-    (fault,) = list_faults(RunFacts(), RunLog([RunStarted(config={"topology": topology})]), make_counters(counters))
+    (fault,) = list_faults([], RunLog([RunStarted(config={"topology": topology})]), counters)
     assert (fault.name, fault.label) == ("rule loss-1", name)
 
 
 @pytest.mark.parametrize(("options", "wait_ms"), [({}, 20), ({"delay": "2.5s"}, 2500), ({"delay": "300ms"}, 300)])
 def test_a_slow_disk_has_the_wait_of_its_option(options, wait_ms):
     row = {"name": "slow-disk", "did": "slow", "start_ns": 1, "options": options}
-    assert list_faults(make_results({"faults": [row]}), RunLog(), make_counters())[0].wait_ns == wait_ms * MS
+    assert list_faults([row], RunLog(), make_counters())[0].wait_ns == wait_ms * MS
 
 
 @pytest.mark.parametrize(
@@ -462,10 +460,7 @@ def test_an_operation_acts_from_its_call_to_its_response_on_its_nodes(explain, n
     row = {"name": "defragment", "did": "done", "start_ns": 200 * MS, "mechanisms": ["maintenance"]}
     start_ns, stop_ns = call_ms[0] * MS, call_ms[1] * MS
     call = OperationCalled(fault="defragment", nodes=[node], time_ns=stop_ns, took_ns=stop_ns - start_ns)
-    assert (
-        explain("n3", 3.0, [], *list_faults(make_results({"faults": [row]}), RunLog([call]), make_counters())).causes
-        == causes
-    )
+    assert explain("n3", 3.0, [], *list_faults([row], RunLog([call]), make_counters())).causes == causes
 
 
 def test_a_leader_does_not_catch_up(explain):

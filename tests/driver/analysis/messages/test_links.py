@@ -4,9 +4,9 @@ import pytest
 
 from raftmon.driver.analysis.account import reading
 from raftmon.driver.analysis.account.record import Account
-from raftmon.driver.analysis.faults import ActedFault
 from raftmon.driver.analysis.messages.backlog import SendBacklog, find_backlog
 from raftmon.driver.analysis.messages.links import LinkHold
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.monitor.packets.view import ACK, RST, SYN
 from raftmon.monitor.raft.treatment import RuleEffect
 from tests.driver.analysis.messages.recordings import record
@@ -106,5 +106,5 @@ def test_dropped_heartbeats_hold_nothing_up_if_most_others_pass(tmp_path, monkey
     wire = record(tmp_path, *(message(kind, "n1", "n2", 2) for _ in range(20)), dropped=tuple(dropped), step_ms=100)
     hold = LinkHold("n1->n2", RuleEffect.DROP, 5, 500 * MS, 1500 * MS, 1500 * MS, kind=kind)
     monkeypatch.setattr(reading, "read_backlog", lambda _: SendBacklog(holds=[hold]))
-    account = Account(capture=tmp_path, faults=[ActedFault("rule r1", 0, None, "drop")])
+    account = Account(capture=tmp_path, faults=[FaultRecord("rule r1", 0, None, "drop")])
     assert reading.read_packets(account, wire).holds == ([hold] if is_hold else [])

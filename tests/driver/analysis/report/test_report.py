@@ -6,8 +6,9 @@ import orjson
 import pytest
 
 from raftmon.driver.analysis.report.report import render_report, write_report
-from raftmon.driver.checkers.availability.checker import Availability, FaultWindow
+from raftmon.driver.checkers.availability.checker import Availability
 from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.setup.errors import InputError
@@ -37,7 +38,7 @@ def whole_run(folder):
     events.sort(key=lambda event: event[0])
     lines = [orjson.dumps({"index": n, "time_ns": at, **event}) for n, (at, event) in enumerate(events)]
     (folder / "history.jsonl").write_bytes(b"\n".join(lines) + b"\n")
-    window = FaultWindow("partition", 1000 * MS, 2000 * MS, ("n1",), ("n1->n2",))
+    window = FaultRecord("partition", 1000 * MS, 2000 * MS, nodes=("n1",), links=("n1->n2",))
     served = Availability([window], [Result(Valid.YES, "register", "fine")]).check(history(*operations))
     fault = {
         "name": "partition",

@@ -5,17 +5,16 @@ import pytest
 
 from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.driver.analysis.account import reading
-from raftmon.driver.analysis.faults import list_faults
 from raftmon.driver.analysis.report import message_list, timeline
 from raftmon.driver.analysis.report.inspection import build_inspection
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import RunFacts
 from raftmon.monitor.raft.database.store import MessageStore
 from tests.driver.analysis.report.failover import record_failover, unpack_column
 from tests.driver.analysis.report.test_report import MS, whole_run
 from tests.monitor.raft.wire import message, put
 from tests.support.counters import make_counters
+from tests.support.faults import list_faults
 from tests.support.run_logs import parse_log
 
 LOG_INDEX = 9  # the column of an operation's row
@@ -192,5 +191,5 @@ def test_a_fault_that_comes_twice_is_shown_twice() -> None:
         {"event": f"fault {what}", "fault": "kill-leader", "time_ns": at * 1000 * MS, "sentence": "killed n1"}
         for what, at in (("started", 1), ("healed", 2), ("started", 5), ("healed", 6))
     ]
-    faults = list_faults(RunFacts(), parse_log(events), make_counters())
+    faults = list_faults([], parse_log(events), make_counters())
     assert [(one.start_ns / 1e9, one.stop_ns / 1e9) for one in faults] == [(1.0, 2.0), (5.0, 6.0)]

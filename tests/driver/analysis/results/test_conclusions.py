@@ -6,17 +6,18 @@ import pytest
 
 from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.analysis.results.verdict_lines import format_conclusions
-from raftmon.driver.checkers.availability.checker import Availability, FaultWindow
+from raftmon.driver.checkers.availability.checker import Availability
 from raftmon.driver.checkers.availability.plain_summary import describe_service
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.histories.outage import Outage
+from raftmon.driver.storage.fault_record import FaultRecord
 from tests.support.results import make_results
 
 S = 10**9
-CUT = FaultWindow("halves", 2 * S, 5 * S, ("n3",), ("n1->n3", "n2->n3"))
+CUT = FaultRecord("halves", 2 * S, 5 * S, nodes=("n3",), links=("n1->n3", "n2->n3"))
 LINEARIZABLE = Result(Valid.YES, "register", "valid: 16,128 operations on 5 keys are linearizable")
 RAFT = {"messages": 92279, "never_at_stake": ["one_vote", "vote_log"], "applicable_rules": 32}
 HEALTHY = [

@@ -5,7 +5,6 @@ import json
 import pytest
 
 from raftmon.driver.analysis.account.record import Account, Packets, RaftAccount, Role, RoleChange, TcpStall, Tenure
-from raftmon.driver.analysis.faults import ActedFault, CutPeriod, list_faults, read_faults
 from raftmon.driver.analysis.report.timeline import _bin_operations
 from raftmon.driver.analysis.results import outages
 from raftmon.driver.analysis.results.statistics import measure_longest_failover_ms, work_ended_ns
@@ -13,14 +12,14 @@ from raftmon.driver.analysis.timeline import _list_cuts
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation, Outcome
 from raftmon.driver.histories.outages import read_requests
+from raftmon.driver.storage.fault_record import CutPeriod, FaultOwner, FaultRecord
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
-from raftmon.driver.storage.older_runs.counters import upgrade_counters
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import ClientsStalled, NodeStarted, NodeStopped, RuleSignalled
 from raftmon.setup.util.run_log import RunLog
-from tests.support.counters import make_counters
+from tests.support.faults import list_faults
 from tests.support.results import make_results
 
 MS = 1_000_000
@@ -82,8 +81,8 @@ def test_an_outage_of_a_node_outlasts_its_fault(measure, monkeypatch, stall, kin
     monkeypatch.setattr(outages, "read_packets", lambda *_: Packets([stall]))
     cuts = tuple(CutPeriod(1000 * MS, 4400 * MS, frozenset([peer, "n3"])) for peer in ("n1", "n2"))
     faults = [
-        ActedFault("cut", 1000 * MS, 4400 * MS, "cut", cuts=cuts),
-        ActedFault("failed", 0, None, "error", has_acted=False),
+        FaultRecord("cut", 1000 * MS, 4400 * MS, "cut", cuts=cuts),
+        FaultRecord("failed", 0, error="error"),
     ]
     account = measure(ask("n1"), ask("n3", 1000, 7700, wait_ms=50), faults=faults)
 
@@ -95,8 +94,8 @@ def test_an_outage_of_a_node_outlasts_its_fault(measure, monkeypatch, stall, kin
 
 def test_a_fault_that_began_long_after_an_outage_is_not_its_cause(measure):
     faults = [
-        ActedFault("rule mine", 1000 * MS, 6000 * MS, "rule mine"),
-        ActedFault("compact", 3000 * MS, 4000 * MS, "compact"),
+        FaultRecord("rule mine", 1000 * MS, 6000 * MS, "rule mine"),
+        FaultRecord("compact", 3000 * MS, 4000 * MS, "compact"),
     ]
     for given, causes in ((faults, ("rule mine",)), (faults[1:], ())):
         assert [each.causes for each in measure(ask("n1"), ask("n3", 1000, 7700), faults=given).incidents] == [causes]
@@ -192,8 +191,8 @@ def test_faults_steps_and_rules_are_one_list_and_begin_with_their_first_act():
         "stop_ns": 41,
     }
     hits = {"name": "mine", "rule": None, "first_ns": 80, "last_ns": 90, "hits": 2}
-    faults = list_faults(make_results({"faults": [stop]}), log, make_counters(upgrade_counters({"rule_hits": [hits]})))
-    assert [each[:3] for each in faults] == [
+    faults = list_faults([stop], log, {"rule_hits": [hits]})
+    assert [(each.name, each.start_ns, each.stop_ns) for each in faults] == [
         ("stop-leader", 10, 41),
         ("stop-n3", 50, None),
         ("rule r1", 70, None),
@@ -208,7 +207,7 @@ def test_the_timeline_has_each_cut_of_an_intermittent_fault(tmp_path):
         "results.json",
         {"faults": [{"name": "flap", "did": "cut", "start_ns": 1, "links": ["n1->n2", "n2->n1"], "cuts": cuts}]},
     )
-    assert [(row.time_ns, row.text) for row in _list_cuts(read_faults(folder))] == [
+    assert [(row.time_ns, row.text) for row in _list_cuts(Recording(folder).faults)] == [
         (1, "cut 1 of flap begins"),
         (2, "cut 1 of flap ends"),
         (3, "cut 2 of flap begins"),
@@ -227,7 +226,7 @@ def test_a_node_whose_calls_only_time_out_has_an_incident(measure):
 
 @pytest.mark.parametrize(("delay_s", "took_ms", "count"), [(0.1, 610, 0), (0.001, 610, 1), (0.1, 1900, 1)])
 def test_the_latency_of_the_topology_is_no_outage(measure, delay_s, took_ms, count):
-    latency = ActedFault("--link-latency", 0, None, "", delay_s=delay_s, is_setup=True)
+    latency = FaultRecord("--link-latency", 0, None, "", delay_s=delay_s, owner=FaultOwner.TOPOLOGY)
     slow = Operation(3, "read", "k", 1, 1000 * MS, (1000 + took_ms) * MS, Outcome.OK, node="n3")
     incidents = measure(ask("n1"), [slow], faults=[latency]).incidents
     assert [incident.causes for incident in incidents] == [()] * count

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from raftmon.driver.analysis.verdict.outcome_of_test import add_test
 from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.results import FinalReads, LeaderAt, Results, RunFacts
 from raftmon.driver.storage.results_writer import format_results
 from raftmon.monitor.stored_counters import Counters
@@ -20,7 +21,7 @@ FACTS = RunFacts(
     deaths=["n2 ended by itself"],
     final_reads=FinalReads(5, 4),
     interrupted=True,
-    faults=[{"name": "kill-one"}],
+    faults=[FaultRecord("kill-one")],
 )
 WHOLE = Results(
     Valid.NO,

@@ -6,10 +6,10 @@ import re
 import pytest
 
 from raftmon.driver.analysis.report.report import render_report
-from raftmon.driver.analysis.results.shown_faults import list_shown_faults, total_faults
+from raftmon.driver.analysis.results.shown_faults import describe_length, list_shown_faults, total_faults
 from raftmon.driver.cli import main
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
-from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.recording import Recording, list_faults
 from raftmon.setup.util.events import NodeKilled, NodeStarted, RuleSignalled
 from raftmon.setup.util.run_log import RunLog
 from tests.support.results import make_results
@@ -22,6 +22,10 @@ def make_row(name, start_s, stop_s, **fields):
     return {"name": name, "did": "did it", "start_ns": start_s * S, "stop_ns": stop_s * S, **fields}
 
 
+def show(results, log):
+    return list_shown_faults(list_faults(results.faults, log, results.monitor), results)
+
+
 def make_outage(node, start_s, length_s, cause):
     phase = Phase(PhaseKind.FAULT, start_s, start_s + length_s, "", (cause,))
     return Incident(node, start_s, start_s + length_s, phases=(phase,))
@@ -31,7 +35,7 @@ def make_outage(node, start_s, length_s, cause):
 def test_a_kill_lasts_until_its_node_is_started_whenever_its_heal_returns(restart, length):
     row = make_row("kill-n1", 10, 15, nodes=["n1"], mechanisms=["kill"])
     log = RunLog([NodeKilled(time_ns=10 * S, node="n1"), *(NodeStarted(time_ns=at * S, node="n1") for at in restart)])
-    assert [each.length for each in list_shown_faults(make_results({"faults": [row]}), log)] == [length]
+    assert [describe_length(each) for each in show(make_results({"faults": [row]}), log)] == [length]
 
 
 def test_a_kill_by_a_click_and_the_window_of_a_rules_file_are_faults_and_a_lasting_rule_is_none():
@@ -42,14 +46,14 @@ def test_a_kill_by_a_click_and_the_window_of_a_rules_file_are_faults_and_a_lasti
         {"name": "lasting", "start_ns": 9 * S, "stop_ns": None, **hits, "first_ns": 10 * S},
     ]
     results = {"began_ns": 10 * S, "ended_ns": 20 * S, "monitor": {"rule_hits": spans}}
-    shown = [(each.fault.name, each.length) for each in list_shown_faults(results, RunLog([kill]))]
+    shown = [(each.name, describe_length(each)) for each in show(results, RunLog([kill]))]
     assert shown == [("rule kill-n1", "to the end"), ("rule timed", "for 3.0 s")]
 
 
 def test_more_than_five_faults_have_totals_by_kind():
     names = ["harmless", "pause", "pause", "pause", "cut", "cut"]
     results = {"began_ns": S, "ended_ns": 101 * S, "faults": [make_row(n, at, at + 1) for at, n in enumerate(names, 2)]}
-    faults = list_shown_faults(results, RunLog())
+    faults = show(results, RunLog())
     outages = [make_outage(None, *period, "pause") for period in ((10, 1), (20, 4.4), (30, 1.6))]
     outages += [make_outage("n1", 20, 9, "pause"), make_outage("n2", 40, 25, "cut")]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import re
 
+import msgspec
 import pytest
 from rich.console import Console
 
@@ -12,7 +13,7 @@ from raftmon.adapters.hooks import POWER_CUT
 from raftmon.driver.analysis.results.client_load import describe_unsent
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.verdict.notes import describe_undecoded_traffic
-from raftmon.driver.checkers.availability.rule_windows import rule_windows
+from raftmon.driver.storage.rule_faults import list_rule_windows
 from raftmon.monitor.fidelity import disturbances
 from tests.driver.analysis.results.test_conclusions import HEALTHY, measure
 from tests.driver.analysis.results.test_outages import tell
@@ -286,7 +287,9 @@ def test_a_rule_of_a_part_of_the_run_is_told_once_and_among_the_faults():
     rules = {"r": {"packets": 9, "hits": 9}, "other": {"packets": 4, "hits": 4}}
     rules["mine"] = {"packets": 7, "hits": 2, "scripted": True}
     monitor = complete_counters({"rules": rules, "rule_windows": [window]})
-    text = shown({**VALID, "rule_windows": rule_windows(make_counters(monitor)), "monitor": monitor})
+    text = shown(
+        {**VALID, "rule_windows": msgspec.to_builtins(list_rule_windows(make_counters(monitor))), "monitor": monitor}
+    )
     assert text.index("rule r: n1->* drop (acted on 9)") < text.index("cut n1<->n2")  # in the order of time
     assert "r: matched 9" not in text
     assert "other: matched 4, acted on 4" in text

@@ -3,13 +3,12 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 from raftmon.driver.analysis.account.record import RaftAccount, TermStart
-from raftmon.driver.analysis.faults import ActedFault
 from raftmon.driver.analysis.results.statistics import measure_latency, operation_table, outages, with_terms
-from raftmon.driver.analysis.verdict.availability import fault_windows
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
 from raftmon.driver.storage.results import RunFacts
 from tests.driver.analysis.results.test_outages import list_outages
+from tests.support.faults import make_fault
 
 MS = 1_000_000
 TIMEOUT = {"op_timeout_s": 2.0}
@@ -52,12 +51,6 @@ def test_compare_and_sets_that_lost_a_race_are_counted():
     assert (row["fail"], row["lost_races"]) == (2, 1)
 
 
-def test_only_faults_that_were_done_are_windows():
-    row = {"name": "halves", "start_ns": 1, "stop_ns": 2, "did": "cut", "nodes": ["n1"], "links": ["n1->n2"]}
-    (window,) = fault_windows([row, {**row, "start_ns": None}, {**row, "did": None}])
-    assert (window.name, window.nodes, window.links) == ("halves", ("n1",), ("n1->n2",))
-
-
 def test_faults_have_the_newest_terms_of_their_beginning_and_their_end():
     starts = [TermStart(2, 10 * MS, 10 * MS), TermStart(5, 30 * MS, 30 * MS), TermStart(7, 38 * MS, 50 * MS)]
     raft = RaftAccount(terms=starts)
@@ -65,19 +58,20 @@ def test_faults_have_the_newest_terms_of_their_beginning_and_their_end():
     # The last was due long before it acted: the terms of its wait are not of its doing.
     late = {**cut, "start_ns": 11 * MS, "in_force_ns": 35 * MS, "stop_ns": 55 * MS}
     rows = [cut, {**cut, "stop_ns": None}, {**cut, "start_ns": 5 * MS}, {**cut, "did": None}, late]
+    rows = [make_fault(**row) for row in rows]
     found = with_terms(rows, raft, 60 * MS)
-    assert [row["terms"] for row in found] == [[2, 5], [2, 7], None, None, [5, 7]]
-    assert [row["terms_at_least"] for row in found[:2]] == [True, False]
-    assert [row["terms"] for row in with_terms(rows[:1], RaftAccount(), 60 * MS)] == [None]
+    assert [row.terms for row in found] == [(2, 5), (2, 7), None, None, (5, 7)]
+    assert [row.terms_at_least for row in found[:2]] == [True, False]
+    assert [row.terms for row in with_terms(rows[:1], RaftAccount(), 60 * MS)] == [None]
 
 
 def test_an_election_after_a_pause_of_the_rules_is_not_told_with_their_cut():
     leaders = [SimpleNamespace(term=2, latest_ns=10 * MS), SimpleNamespace(term=3, latest_ns=50 * MS)]
     raft = SimpleNamespace(group="", leaders=leaders, find_newest_term=lambda _: 0, find_possible_term=lambda _: 0)
     cut = {"name": "cut", "did": "cut", "start_ns": 20 * MS, "stop_ns": 60 * MS}
-    for stop_ns, terms in ((30 * MS, [2, 2]), (60 * MS, [2, 3])):
-        (row,) = with_terms([cut], raft, 60 * MS, [ActedFault("cut", 20 * MS, stop_ns, "cut")])
-        assert row["leader_terms"] == terms
+    for stop_ns, terms in ((30 * MS, (2, 2)), (60 * MS, (2, 3))):
+        (row,) = with_terms([make_fault(**cut)], raft, 60 * MS, [make_fault(**cut | {"stop_ns": stop_ns})])
+        assert row.leader_terms == terms
 
 
 def test_an_outage_of_rare_requests_lasts_only_while_they_wait():

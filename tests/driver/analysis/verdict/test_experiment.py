@@ -5,14 +5,13 @@ from typing import Any
 
 import orjson
 import pytest
+from msgspec.structs import replace
 from rich.console import Console
 
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.cli import main
-from raftmon.driver.run.faults.base import ActedReceipt, Effect, Receipt
-from raftmon.driver.run.faults.schedule import PlannedFault
-from raftmon.driver.run.faults.worker import FaultRecord
+from raftmon.driver.storage.fault_record import FaultRecord, ReceiptRow
 from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
@@ -43,11 +42,13 @@ def judge(path: Path, operations=HEALTHY, faults=(), *, requires_acts=False, **c
     return results
 
 
-def make_fault(name: str, verdict: Any, node: str = "n1", start_s: int = 1, hard: str = "") -> dict[str, Any]:
-    record = FaultRecord(PlannedFault(name, 0, 1), start_ns=start_s * SECOND, stop_ns=(start_s + 2) * SECOND, hard=hard)
-    record.effect = Effect(name, (node,))
-    record.receipt = Receipt(verdict, "the evidence")
-    return record.to_json()
+def make_fault(name: str, verdict: str, node: str = "n1", start_s: int = 1, **fields: Any) -> FaultRecord:
+    fields |= {
+        "nodes": (node,),
+        "receipt": ReceiptRow(verdict, "the evidence"),
+        "met_nothing": verdict == "inconclusive",
+    }
+    return FaultRecord(name, start_s * SECOND, (start_s + 2) * SECOND, name, is_named=True, **fields)
 
 
 def get_causes(results: Results) -> list[str]:
@@ -191,8 +192,8 @@ def test_a_kill_by_a_rule_comes_first_and_excuses_no_anomaly(tmp_path):
     assert "no bug of the server" not in results.explanations[0]["blame"]
 
 
-def skip(reason: str, **fields: Any) -> dict[str, Any]:
-    return FaultRecord(PlannedFault("kill-leader", 1, 2), unavailable=reason, **fields).to_json()
+def skip(reason: str, **fields: Any) -> FaultRecord:
+    return FaultRecord("kill-leader", is_named=True, unavailable=reason, **fields)
 
 
 NO_LEADER = skip("no leader was found for 5 s", lacked_leader=True)
@@ -215,13 +216,13 @@ def test_a_run_whose_faults_found_no_leader_is_unknown(tmp_path, faults, valid):
 
 @pytest.mark.parametrize("has_own_receipt", [True, False])
 def test_a_fault_on_a_node_that_met_nothing_gets_a_warning(tmp_path, has_own_receipt):
-    fault = {**make_fault("full-disk", "inconclusive"), "has_own_receipt": has_own_receipt}
+    fault = make_fault("full-disk", "inconclusive", has_own_receipt=has_own_receipt)
     results = judge(tmp_path, faults=[fault])
     assert results.valid is Valid.YES
     assert any("full-disk showed no effect" in warning for warning in results.warnings) is has_own_receipt
 
 
-IDLE_CUT = FaultRecord(PlannedFault("cut", 1, 2), receipt=ActedReceipt("inconclusive", "nothing was sent")).to_json()
+IDLE_CUT = FaultRecord("cut", is_named=True, receipt=ReceiptRow("inconclusive", "nothing was sent"))
 
 
 @pytest.mark.parametrize(
@@ -238,7 +239,7 @@ def test_a_fault_that_met_nothing_makes_a_run_unknown_only_if_the_user_named_it(
     assert results.warnings == []
     assert "--replay" not in render(results)
 
-    assert judge(tmp_path, faults=[{**fault, "is_named": False}], requires_acts=True).valid is Valid.YES
+    assert judge(tmp_path, faults=[replace(fault, is_named=False)], requires_acts=True).valid is Valid.YES
     assert judge(tmp_path, faults=[fault]).valid is Valid.YES  # as in a stored run
 
 

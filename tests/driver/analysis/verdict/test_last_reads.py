@@ -8,11 +8,12 @@ from raftmon.driver.analysis.verdict.final_reads import describe_partial_reads, 
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.results import FinalReads, RunFacts
 from tests.support.counters import make_counters
 
 MS = 1_000_000
-HEALED = [{"did": "cut the power of all nodes", "stop_ns": 50 * MS}]
+HEALED = [FaultRecord("power-cut", stop_ns=50 * MS, did="cut the power of all nodes")]
 
 
 def read(process, at_ms, outcome=Outcome.OK, node="n1"):

@@ -11,6 +11,7 @@ from raftmon.driver.storage.results import ExitKind, FinalReads, RunFacts
 from raftmon.setup.util.events import MemberChanged, NodeKilled, NodePaused, NodeStarted, NodeStopped
 from raftmon.setup.util.run_log import RunLog
 from tests.support.counters import make_counters
+from tests.support.faults import make_fault
 from tests.support.results import make_results
 
 S = 1_000_000_000
@@ -22,7 +23,7 @@ UNREAD = FinalReads(5, 0, 5, dict.fromkeys(NODES, 0), "refused")
 def fault(name, *nodes, at_s=1, until_s=3, error=None):
     hard = fault_kind(name, NODES).hard
     times = {"start_ns": at_s * S, "stop_ns": until_s * S}
-    return {"name": name, "did": "it", "nodes": list(nodes), "hard": hard, "error": error, **times}
+    return make_fault(name=name, did="it", nodes=nodes, hard=hard, error=error, **times)
 
 
 def exited(node, at_s, how=ExitKind.BY_ITSELF, *, exit_code=2, grace_s=30.0, stayed_down=True):

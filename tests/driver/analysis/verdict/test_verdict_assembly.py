@@ -9,6 +9,7 @@ from msgspec import structs
 
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.storage.applications import APPLICATIONS
+from raftmon.driver.storage.fault_record import ReceiptRow
 from raftmon.driver.storage.results import FinalReads, RunFacts
 from raftmon.driver.storage.results_writer import format_results
 from raftmon.driver.storage.run_folder import find_run
@@ -84,13 +85,13 @@ def test_an_interruption_does_not_hide_an_anomaly(run):
 
 
 def test_a_fault_that_failed_makes_it_unknown(run):
-    results = run.judge(faults=[{**run.facts.faults[0], "error": "n3 could not be started"}])
+    results = run.judge(faults=[structs.replace(run.facts.faults[0], error="n3 could not be started")])
     assert results.valid is Valid.UNKNOWN
     assert len(results.reasons) == 1
 
 
 def test_a_fault_without_its_effect_makes_it_unknown(run):
-    fault = {**run.facts.faults[0], "receipt": {"verdict": "mismatch", "sentence": "n3 sent packets"}}
+    fault = structs.replace(run.facts.faults[0], receipt=ReceiptRow("mismatch", "n3 sent packets"))
     assert outcome(run.judge(faults=[fault])) == (Valid.UNKNOWN, {"experiment": "unknown"})
 
 
@@ -105,7 +106,7 @@ def test_data_that_was_not_read_after_the_fault_makes_it_unknown(run):
         events[:] = [event for event in events if event["time_ns"] <= run.facts.ended_ns]
 
     run.edit("history.jsonl", remove_final_reads)
-    healed_at_the_end = {**run.facts.faults[0], "stop_ns": run.facts.ended_ns}
+    healed_at_the_end = structs.replace(run.facts.faults[0], stop_ns=run.facts.ended_ns)
     valid, failed = outcome(run.judge(faults=[healed_at_the_end], final_reads=FinalReads(wanted=3, made=0, unread=3)))
     assert (valid, failed["last-reads"]) == (Valid.UNKNOWN, "unknown")
 

@@ -6,7 +6,6 @@ import pytest
 
 from raftmon.driver.checkers.availability.checker import (
     Availability,
-    FaultWindow,
     Label,
     answered,
     measure,
@@ -14,10 +13,11 @@ from raftmon.driver.checkers.availability.checker import (
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.fault_record import FaultRecord
 from tests.driver.checkers.making import FAIL, INFO, OK, history, op
 
 MS = 1_000_000
-CUT = FaultWindow("cut n1", 1000 * MS, 2000 * MS, ("n1",), ("n1->n2", "n2->n1"))
+CUT = FaultRecord("cut n1", 1000 * MS, 2000 * MS, nodes=("n1",), links=("n1->n2", "n2->n1"))
 GOOD = Result(Valid.YES, "register", "linearizable")
 UNSURE = Result(Valid.UNKNOWN, "register", "the limit was met")
 
@@ -173,7 +173,7 @@ def test_a_cut_that_nobody_felt_is_not_called_a_choice():
 
 
 def test_a_killed_node_need_not_answer():
-    kill = FaultWindow("kill n1", 1000 * MS, 2000 * MS, ("n1",), ())
+    kill = FaultRecord("kill n1", 1000 * MS, 2000 * MS, nodes=("n1",), links=())
     result = Availability([kill], [GOOD]).check(run(cut_off))
     assert label(result) == Label.UNHURT
     assert row(result, "n1", "kill n1")["failed_itself"]
@@ -191,7 +191,7 @@ def test_unknown_consistency_is_an_unknown_verdict():
 
 
 def test_a_fault_that_never_heals_lasts_to_the_end():
-    forever = FaultWindow("cut n1", 1000 * MS, None, ("n1",), ("n1->n2",))
+    forever = FaultRecord("cut n1", 1000 * MS, None, nodes=("n1",), links=("n1->n2",))
     result = Availability([forever], [GOOD]).check(run(lambda node, ms: node != "n1" or ms < 1000))
     assert row(result, "n1", "cut n1")["first_success_ms"] is None
     assert row(result, "n1", "cut n1")["longest_gap_ms"] == pytest.approx(1997, abs=50)
@@ -241,7 +241,7 @@ def test_a_client_that_waits_makes_a_silence_count_by_its_length():
 
 
 def test_two_faults_of_one_name_are_told_apart():
-    again = FaultWindow("cut n1", 2500 * MS, 2600 * MS, ("n1",), ("n1->n2",))
+    again = FaultRecord("cut n1", 2500 * MS, 2600 * MS, nodes=("n1",), links=("n1->n2",))
     result = Availability([CUT, again], [GOOD]).check(run(cut_off))
     assert row(result, "n1", "cut n1")["operations"] == 200
     assert row(result, "n1", "cut n1 #2")["operations"] == 20
@@ -250,14 +250,14 @@ def test_two_faults_of_one_name_are_told_apart():
 @pytest.mark.parametrize(("return_ns", "label"), [(110, Label.UNHURT), (900, Label.CP)])
 def test_a_gap_is_unavailability_only_if_a_client_waited(return_ns, label):
     write = Operation(0, "write", "k", 1, 100, return_ns, Outcome.OK, node="n1")
-    cut = FaultWindow("cut", 0, 1000, ("n1",), ("n1->n2",))
+    cut = FaultRecord("cut", 0, 1000, nodes=("n1",), links=("n1->n2",))
     assert Availability([cut], [GOOD]).check(history(write)).details["label"] == label
 
 
 def test_a_node_whose_watches_end_by_the_clients_clock_has_not_answered():
     refused = [Operation(0, "read", "k", None, at, at + 1, Outcome.FAIL, node="n1") for at in (110, 120)]
     watches = [Operation(1, "watch", None, [], at, at + 1, Outcome.OK, node="n1") for at in range(100, 200, 5)]
-    _, during = measure([*refused, *watches], [FaultWindow("cut", 100, 200, ("n1",), ("n1->n2",))])
+    _, during = measure([*refused, *watches], [FaultRecord("cut", 100, 200, nodes=("n1",), links=("n1->n2",))])
     assert (during.requests, during.answered) == (2, 0)
 
 
@@ -265,7 +265,7 @@ def test_a_node_whose_watches_end_by_the_clients_clock_has_not_answered():
 def test_a_long_run_with_many_faults_is_measured_within_the_time_limit():
     """A walk over all operations for each fault would take 300 million steps."""
     calls = (op(0, "write", 1, ms * MS, ms * MS + 1, key="k", node="n1") for ms in range(100_000))
-    windows = [FaultWindow("cut", ms * MS, (ms + 10) * MS) for ms in range(0, 100_000, 100)]
+    windows = [FaultRecord("cut", ms * MS, (ms + 10) * MS) for ms in range(0, 100_000, 100)]
 
     result = check_safely(Availability(windows, [GOOD]), history(*calls))
 

@@ -100,4 +100,4 @@ def test_a_fault_ends_when_the_user_heals_its_rules(cluster, monitor):
 
     assert before_ns < record.stop_ns < after_ns
     assert Recording(cluster.inner.folder).log.faults[-1].stop_ns == record.stop_ns
-    assert "partial-partition ended early" in collect_warnings([record.to_json()], make_counters())[0]
+    assert "partial-partition ended early" in collect_warnings([record], make_counters())[0]

@@ -21,10 +21,10 @@ def test_each_cut_has_its_own_period(simulation):
     assert [(period.started.fault, period.stop_ns is None) for period in periods] == [("cut-1", True), ("cut-2", False)]
 
     cluster.heal()
-    rows = [record.to_json() for record in cluster.activity.faults]
-    assert [row["stop_ns"] for row in rows] == [period.stop_ns for period in Recording(inner.folder).log.faults]
-    assert all(row["stop_ns"] for row in rows)
-    assert (rows[1]["links"], rows[1]["mechanisms"]) == (["n2->n3", "n3->n2"], ["reject"])
+    rows = cluster.activity.faults
+    assert [row.stop_ns for row in rows] == [period.stop_ns for period in Recording(inner.folder).log.faults]
+    assert all(row.stop_ns for row in rows)
+    assert (rows[1].links, rows[1].mechanisms) == (("n2->n3", "n3->n2"), {"reject"})
 
 
 class LatePause:

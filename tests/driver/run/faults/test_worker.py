@@ -43,7 +43,7 @@ def test_a_fault_is_started_and_healed_at_its_times(tmp_path: Path):
     assert begin <= record.requested_ns <= record.stop_ns
     assert record.stop_ns - begin >= 50_000_000
     assert record.health_before is record.health_after is True
-    assert record.to_json()["did"] == "killed n2"
+    assert record.did == "killed n2"
 
 
 def test_the_end_of_the_run_heals_what_is_still_going_on(tmp_path: Path):
@@ -54,7 +54,7 @@ def test_the_end_of_the_run_heals_what_is_still_going_on(tmp_path: Path):
         time.sleep(0.001)
     crew.end(30)
     assert target.log == ["pause n1", "resume n1"]
-    assert [record.to_json()["never_due"] for record in crew.records] == [False, True]
+    assert [record.never_due for record in crew.records] == [False, True]
 
 
 def test_a_fault_has_no_thread_long_before_its_time(tmp_path: Path):
@@ -181,14 +181,13 @@ def test_a_triggered_fault_starts_when_its_trigger_fires_and_its_reaction_is_mea
     (record,) = crew.records
     assert target.log == ["arm MsgSnap -> n3", "kill n1", "start n1"]
     assert record.stop_ns - record.requested_ns >= 50_000_000
-    found = record.to_json()
-    assert (found["when"], found["triggered_ns"]) == ("MsgSnap -> n3", packet_ns)
-    assert found["trigger_message"] == "MsgSnap n1->n3 term 2 index 0"
-    assert found["reaction_ms"] >= (record.requested_ns - packet_ns) / 1e6
-    assert found["leader_witness"] == "wire"
+    assert (record.when, record.triggered_ns) == ("MsgSnap -> n3", packet_ns)
+    assert record.trigger_message == "MsgSnap n1->n3 term 2 index 0"
+    assert record.reaction_ms >= (record.requested_ns - packet_ns) / 1e6
+    assert record.leader_witness == "wire"
     events = [orjson.loads(line) for line in (tmp_path / "events.jsonl").read_bytes().splitlines()]
     (started,) = [event for event in events if event["event"] == "fault started"]
-    assert (started["leader_witness"], started["reaction_ms"]) == ("wire", found["reaction_ms"])
+    assert (started["leader_witness"], started["reaction_ms"]) == ("wire", record.reaction_ms)
     assert [event["event"] for event in events[:2]] == ["fault waits", "fault triggered"]
 
 
@@ -220,7 +219,7 @@ def test_a_fault_that_asks_nobody_for_the_leader_names_no_witness(tmp_path: Path
     crew = workers(tmp_path, FakeTarget(), [PlannedFault("kill-n2", 0.0, 0.0)])
     crew.begin(time.monotonic_ns())
     join(crew)
-    assert crew.records[0].to_json()["leader_witness"] is None
+    assert crew.records[0].leader_witness is None
 
 
 def test_a_look_at_the_clusters_health_that_takes_long_does_not_put_a_fault_off(tmp_path: Path):
@@ -265,7 +264,7 @@ def test_a_fault_that_has_acted_finishes_although_the_run_is_over(tmp_path: Path
     target.kill = lambda node: (kill(node), crew._over.set())
     crew.begin(time.monotonic_ns())
     join(crew)
-    assert (crew.records[0].unavailable, crew.records[0].to_json()["nodes"]) == (None, ["n2"])
+    assert (crew.records[0].unavailable, crew.records[0].nodes) == (None, ("n2",))
     assert target.log == ["kill n2", "start n2 fresh among n1,n2,n3"]
 
 
@@ -298,7 +297,7 @@ def test_the_row_of_an_intermittent_fault_has_each_cut(tmp_path: Path):
     eventually(lambda: len(target.log) >= 5, "three cuts")
     crew.end()
 
-    row = crew.records[0].to_json()
-    assert len(row["in_force"]) == len(target.log) / 2
-    assert row["in_force"][0][0] == row["in_force_ns"]
-    assert row["in_force"][-1][1] <= row["stop_ns"]
+    row = crew.records[0]
+    assert len(row.in_force) == len(target.log) / 2
+    assert row.in_force[0][0] == row.in_force_ns
+    assert row.in_force[-1][1] <= row.stop_ns

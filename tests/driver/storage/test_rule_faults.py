@@ -1,6 +1,6 @@
 """Which rules count as faults of a run."""
 
-from raftmon.driver.checkers.availability.rule_windows import rule_windows
+from raftmon.driver.storage.rule_faults import list_rule_windows
 from tests.support.counters import make_counters
 
 
@@ -22,18 +22,11 @@ def test_rules_that_were_in_force_for_a_part_of_the_run_are_rows_like_faults():
         ],
         "rule_owners": {"fault-ring-1": "fault", "dead-n1": "fault"},
     }
-    first, late = rule_windows(make_counters(monitor), 100, 900)
-    assert first == {
-        "name": "rule r1",
-        "did": "rule r1: n1->n2 drop (acted on 1,234)",
-        "start_ns": 100,
-        "stop_ns": 300,
-        "links": ["n2->n1", "n1->n2"],
-        "nodes": ["n1", "n2"],
-        "hits": 1234,
-    }
-    assert (late["name"], late["stop_ns"]) == ("rule late", None)
-    assert (
-        len(rule_windows(make_counters(monitor))) == 6
-    )  # where the times of the work are not known, all but those of faults
-    assert rule_windows(make_counters()) == rule_windows(make_counters()) == []
+    first, late = list_rule_windows(make_counters(monitor), 100, 900)
+    assert (first.name, first.did) == ("rule r1", "rule r1: n1->n2 drop (acted on 1,234)")
+    assert (first.start_ns, first.stop_ns, first.hits) == (100, 300, 1234)
+    assert (first.links, first.nodes) == (("n2->n1", "n1->n2"), ("n1", "n2"))
+    assert (late.name, late.stop_ns) == ("rule late", None)
+    # If the times of the work are not known, only the rules of faults are left out.
+    assert len(list_rule_windows(make_counters(monitor))) == 6
+    assert list_rule_windows(make_counters()) == []
