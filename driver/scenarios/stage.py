@@ -17,7 +17,7 @@ from raftmon.driver.analysis.results.statistics import outages
 from raftmon.driver.analysis.verdict.checks import Kind, list_checks, run_checks
 from raftmon.driver.analysis.verdict.experiment import describe_failure, describe_unmet_fault
 from raftmon.driver.analysis.verdict.history import choose_checkers
-from raftmon.driver.analysis.verdict.wire import new_violations
+from raftmon.driver.analysis.verdict.invariants import new_violations
 from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, Checker, Result, Valid, combine
 from raftmon.driver.checkers.registry import checker_kinds
 from raftmon.driver.histories.readers.formats import read_history

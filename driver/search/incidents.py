@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TypedDict
 
-from raftmon.driver.analysis.verdict.wire import new_violations
+from raftmon.driver.analysis.verdict.invariants import new_violations
 from raftmon.setup.errors import InputError
 
 BROKEN_RULE = "broken rule"

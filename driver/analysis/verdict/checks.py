@@ -30,6 +30,7 @@ from raftmon.driver.analysis.verdict.experiment import check_experiment
 from raftmon.driver.analysis.verdict.fidelity import FIDELITY, check_fidelity
 from raftmon.driver.analysis.verdict.final_reads import check_final_reads
 from raftmon.driver.analysis.verdict.history import RunChecker, check_history
+from raftmon.driver.analysis.verdict.invariants import check_invariants
 from raftmon.driver.analysis.verdict.liberties import (
     LeftOut,
     excuse_changed_data,
@@ -46,7 +47,7 @@ from raftmon.driver.analysis.verdict.node_failures import check_recovery
 from raftmon.driver.analysis.verdict.outcome_of_test import check_test
 from raftmon.driver.analysis.verdict.run_problems import check_run
 from raftmon.driver.analysis.verdict.stores import check_stores
-from raftmon.driver.analysis.verdict.wire import check_invariants, check_log
+from raftmon.driver.analysis.verdict.wire import check_log
 from raftmon.driver.checkers.base import (
     APPLICATION_NAME,
     HOLDERS_NAME,

@@ -11,8 +11,8 @@ from raftmon.adapters.file_check import DOUBT_FILE
 from raftmon.driver.analysis.verdict.final_reads import (
     describe_partial_reads,
 )
+from raftmon.driver.analysis.verdict.invariants import unread_wire
 from raftmon.driver.analysis.verdict.liberties import LeftOut
-from raftmon.driver.analysis.verdict.wire import unread_wire
 from raftmon.driver.checkers.base import TEST_NAME
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.results import NoteRow, Results, RunFacts

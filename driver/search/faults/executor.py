@@ -16,8 +16,8 @@ import msgspec
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.verdict.checks import Kind, run_checks
 from raftmon.driver.analysis.verdict.history import choose_checkers
+from raftmon.driver.analysis.verdict.invariants import new_violations
 from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
-from raftmon.driver.analysis.verdict.wire import new_violations
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.run.cluster.health import has_lasting_rules, nodes_answering
 from raftmon.driver.run.config import RunConfig

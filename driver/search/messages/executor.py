@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from raftmon.driver.analysis.anomalies.known_bugs import STALE_READ
-from raftmon.driver.analysis.verdict.wire import RuleViolation
+from raftmon.driver.analysis.verdict.invariants import RuleViolation
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.linearizability.register_models import CasRegister
 from raftmon.driver.checkers.linearizability.search import search

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.hooks import has_local_reads
-from raftmon.driver.analysis.verdict.wire import new_violations
+from raftmon.driver.analysis.verdict.invariants import new_violations
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.scenarios.scenario import BEYOND_TCP, as_name, in_short, scenario_source

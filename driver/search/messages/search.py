@@ -13,7 +13,7 @@ from functools import partial
 from random import Random
 
 from raftmon.driver.analysis.anomalies.known_bugs import Symptoms, symptoms_of_schedule
-from raftmon.driver.analysis.verdict.wire import RuleViolation
+from raftmon.driver.analysis.verdict.invariants import RuleViolation
 from raftmon.driver.search.corpus import Corpus, Guide
 from raftmon.driver.search.engine.budget import Budget, Turn
 from raftmon.driver.search.engine.loop import Engine

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.hooks import has_local_reads
-from raftmon.driver.analysis.verdict.wire import new_violations
+from raftmon.driver.analysis.verdict.invariants import new_violations
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
 from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import ClusterSpec

@@ -6,7 +6,7 @@ import sqlite3
 
 import pytest
 
-from raftmon.driver.analysis.verdict.wire import Invariants
+from raftmon.driver.analysis.verdict.invariants import Invariants
 from raftmon.driver.checkers import runner
 from raftmon.driver.checkers.assumptions import Assumptions
 from raftmon.driver.checkers.availability.checker import Availability

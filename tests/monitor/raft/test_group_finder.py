@@ -11,7 +11,7 @@ import hpack
 import pytest
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
-from raftmon.driver.analysis.verdict.wire import Invariants
+from raftmon.driver.analysis.verdict.invariants import Invariants
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.monitor.packets.capture_reader import read_capture

@@ -9,7 +9,7 @@ import pytest
 from rich.console import Console
 
 from raftmon.driver.analysis.results.summary import box
-from raftmon.driver.analysis.verdict.wire import Invariants, new_violations, unread_wire
+from raftmon.driver.analysis.verdict.invariants import Invariants, new_violations, unread_wire
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome

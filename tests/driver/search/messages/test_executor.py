@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.analysis.verdict.wire import RuleViolation
+from raftmon.driver.analysis.verdict.invariants import RuleViolation
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.search.messages.controlled_network import PendingOperation
 from raftmon.driver.search.messages.executor import (

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from raftmon.driver.analysis.verdict.wire import Invariants
+from raftmon.driver.analysis.verdict.invariants import Invariants
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.monitor.message_rules.spliced_connection import UnitReader

@@ -13,7 +13,7 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.analysis.verdict.wire import new_violations
+from raftmon.driver.analysis.verdict.invariants import new_violations
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.checks import MessageChecks, describe_coverage
 from raftmon.monitor.raft.codecs.table import variants_of
