@@ -95,6 +95,7 @@ def test_the_stage_does_what_the_docs_say(tmp_path: Path) -> None:
 
 
 def test_a_misspelt_check_is_refused(tmp_path: Path) -> None:
+    RunFolder(tmp_path).save("config.json", {"config": {"system": "etcd"}})
     folder = RunFolder(tmp_path)
     made = object.__new__(Stage)
     made.inner = SimpleNamespace(folder=folder)  # type: ignore[assignment]

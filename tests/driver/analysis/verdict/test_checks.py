@@ -1,0 +1,85 @@
+"""The one list of checks: callers select from it, and ``raftmon check`` repeats the verdict of every kind of run."""
+
+import pytest
+from msgspec import structs
+
+from raftmon.driver.analysis.verdict.checks import Kind, run_checks
+from raftmon.driver.analysis.verdict.explanations import explain_run
+from raftmon.driver.analysis.verdict.history import choose_checkers
+from raftmon.driver.analysis.verdict.history_check import CheckConfig, check_history
+from raftmon.driver.checkers.base import Valid, combine
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.run.config import RunConfig
+from raftmon.driver.search.faults.executor import FaultTrialResult
+from raftmon.driver.search.faults.search import _save_as_run
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import ExitKind, ExitRow, Results, ScenarioRow
+from raftmon.driver.storage.results_writer import save_facts, save_results
+from raftmon.driver.storage.run_folder import FACTS, RESULTS
+from tests.driver.analysis.verdict.test_verdict_assembly import Run
+
+
+@pytest.fixture
+def run(tmp_path):
+    return Run(tmp_path)
+
+
+def check_again(path, **options):
+    """Return the verdict of ``raftmon check``, and the names of the checks that did not pass."""
+    results = check_history(read_history(path), CheckConfig(**options)).results
+    return combine(results), [result.checker for result in results if result.valid is not Valid.YES]
+
+
+def crash_a_node(run):
+    """Remove the run's results, and return its facts with a crash."""
+    (run.folder.path / RESULTS).unlink()
+    crash = ExitRow("n2", "n2", run.facts.ended_ns, 2, ExitKind.BY_ITSELF, 0.0, stayed_down=True)
+    return structs.replace(run.facts, exits=[crash], running=["n1", "n3"], settled_checks=[])
+
+
+@pytest.mark.parametrize(
+    ("only", "names"),
+    [
+        ((), ["assumptions", "register", "invariants", "wire", "stores-agree"]),
+        ([Kind.HISTORY], ["assumptions", "register"]),
+        ([Kind.NODES, "invariants"], ["invariants", "stores-agree"]),
+    ],
+)
+def test_checks_are_selected_by_name_or_kind_and_keep_their_order(run, only, names):
+    recording = Recording(run.folder)
+    assert [result.checker for result in run_checks(recording, choose_checkers(recording), only).results] == names
+
+
+def test_a_check_that_is_not_selected_does_not_run(run):
+    recording = Recording(run.folder)
+    answers = run_checks(recording, choose_checkers(recording), ["stores-agree"], lambda *_: pytest.fail("it ran"))
+    assert len(answers.results) == 1
+    assert "messages" not in vars(recording), "the database was opened"
+
+
+@pytest.mark.parametrize("checkers", [(), ("register",)])
+def test_the_stored_run_of_a_scenario_has_the_crash_that_it_found(run, checkers):
+    save_results(run.folder, Results(**crash_a_node(run).list_facts(), scenario=ScenarioRow(outcome="shown")))
+
+    assert check_again(run.folder.path, checkers=checkers) == (Valid.NO, ["recovery"])
+    assert [explanation.checker for explanation in explain_run(Recording(run.folder))] == ["recovery"]
+
+
+def test_a_saved_trial_keeps_a_finding_whose_messages_stayed_with_its_cluster(run, tmp_path):
+    trial = FaultTrialResult(
+        failing={"invariants": "invalid: n1 votes twice"},
+        history=run.folder.history.read_bytes(),
+        config=Recording(run.folder).config,
+    )
+    path = _save_as_run(trial, RunConfig(monitored=False), tmp_path / "found")
+
+    assert check_again(path) == (Valid.NO, ["invariants"])
+    assert [explanation.checker for explanation in explain_run(Recording.open(path))] == ["invariants"]
+
+
+def test_a_run_without_results_is_checked_by_its_saved_facts_unless_they_are_damaged(run):
+    save_facts(run.folder, crash_a_node(run))
+    assert check_again(run.folder.path) == (Valid.NO, ["recovery"])
+
+    (run.folder.path / FACTS).write_text("{")
+    assert check_again(run.folder.path) == (Valid.UNKNOWN, ["run"])
