@@ -96,13 +96,18 @@ def _upgrade_rows(content: dict[str, Any], name: str, upgrade: Callable[[dict[st
 
 
 def _count_unread_keys(wanted: int, made: int, read_history: Callable[[], History]) -> int:
-    """Return how many final reads no node answered. Every node was asked the same calls once, in the same order."""
-    if made >= wanted:
+    """Return how many final reads no node answered. ``made`` also counted those that failed.
+
+    Every node was asked the same calls once, in the same order.
+    """
+    if not wanted:
         return 0
     try:
-        reads = [operation for operation in read_history() if operation.process in LAST_READS]
+        columns = read_history().columns
     except InputError:
-        return wanted - made  # at most
+        return wanted - made
+    (rows,) = ((columns.process >= LAST_READS.start) & (columns.process < LAST_READS.stop)).nonzero()
+    reads = map(columns.operation, rows.tolist())
 
     asked: Counter[str | None] = Counter()
     answered = set()

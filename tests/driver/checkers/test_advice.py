@@ -10,7 +10,7 @@ from tests.support.results import make_results
 
 
 def read_advice(row):
-    return Result.from_json(make_results({"checkers": {"mine": row}})["checkers"]["mine"]).advice
+    return Result.from_row(make_results({"checkers": {"mine": row}}).checkers["mine"]).advice
 
 
 @pytest.mark.parametrize(

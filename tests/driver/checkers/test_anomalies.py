@@ -74,8 +74,9 @@ def test_the_picture_marks_only_the_offender():
 )
 def test_a_checker_repeats_another_only_if_it_found_nothing_else(findings, is_repeat):
     rows = {"register": STALE, "wire": find_in_log(*findings)}
-    assert find_repeats(rows) == ({"wire": "register"} if is_repeat else {})
-    lines = list_conclusions(make_results({"valid": "invalid", "checkers": rows}))
+    results = make_results({"valid": "invalid", "checkers": rows})
+    assert find_repeats(results.checkers) == ({"wire": "register"} if is_repeat else {})
+    lines = list_conclusions(results)
     assert [line.label for line in lines] == (["history"] if is_repeat else ["history", "log"])
 
 

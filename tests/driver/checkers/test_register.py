@@ -4,7 +4,6 @@ import random
 from dataclasses import replace
 
 import pytest
-from msgspec import structs
 
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.linearizability.models import CasRegister
@@ -143,7 +142,7 @@ def test_a_failed_cas_that_says_what_it_saw_is_a_read_of_it():
     wrote = [op(0, "write", 1, 0, 1), op(0, "write", 2, 2, 3)]
     stale = replace(op(1, "cas", [7, 8], 4, 5, outcome=FAIL), seen=1, has_seen=True)
     assert check(*wrote, stale).valid is Valid.NO
-    assert check(*wrote, structs.replace(stale, seen=2)).valid is Valid.YES
+    assert check(*wrote, replace(stale, seen=2)).valid is Valid.YES
 
 
 @pytest.mark.slow

@@ -93,11 +93,11 @@ def test_results_summary_and_report_have_the_blame_where_there_is_one(tmp_path, 
     folder = folder_of(tmp_path, second_expected)
     results = judge_anew(folder, RunFacts(began_ns=MS, ended_ns=7 * MS))
     save_results(folder, results)
-    assert [one["checker"] for one in results.explanations] == (["register"] if second_expected == 1 else [])
+    assert [one.checker for one in results.explanations] == (["register"] if second_expected == 1 else [])
     page = render_report(Recording(folder))
     assert ("Causes of anomalies" in page) == (second_expected == 1)
     assert ("<figcaption>The operations of the anomaly" in page) == (second_expected == 1)
-    assert all(page.count(escape(row["blame"])) == 1 for row in results.explanations)
+    assert all(page.count(escape(row.blame)) == 1 for row in results.explanations)
     assert box(results, "x", verbose=True)
 
 

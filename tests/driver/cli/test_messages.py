@@ -215,7 +215,7 @@ def test_an_outage_is_as_long_in_the_timeline_as_in_the_verdict(
         lines.append(json.dumps({**event, "key": "k", "value": None}))
     (folder / "history.jsonl").write_text("\n".join(lines))
     results = judge_anew(RunFolder(folder), RunFacts(began_ns=began, ended_ns=began + 2810 * 10**6))
-    assert [(one["start_s"], one["ms"]) for one in results.outages] == [(0.0, 800.0), (0.81, 1190.0)]
+    assert [(one.start_s, one.ms) for one in results.outages] == [(0.0, 800.0), (0.81, 1190.0)]
     (folder / "results.json").write_text(json.dumps(format_results(results)))
     assert main(["timeline", str(folder)]) == 0
     text = capsys.readouterr().out

@@ -86,7 +86,7 @@ def test_a_session_with_nothing_but_a_rule_does_not_count_from_the_boot(tmp_path
 
 def test_what_follows_a_kill_is_not_said_to_come_without_faults(tmp_path: Path) -> None:
     run, facts = session(tmp_path, [{"event": "node killed", "node": "n2", "time_ns": 11 * S}])
-    sentence = judge_anew(run, facts).checkers["availability"]["sentence"]
+    sentence = judge_anew(run, facts).checkers["availability"].sentence
     assert "fault" not in sentence, sentence
 
 

@@ -11,6 +11,7 @@ from raftmon.driver.run import finish, interruption
 from raftmon.driver.run.interruption import Interruption
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
+from raftmon.driver.storage.results_writer import save_facts
 from raftmon.driver.storage.run_folder import CONFIG, FACTS, RESULTS, RunFolder
 from raftmon.setup.util.eventlog import open_event_log
 from tests.stored.samples import unpacked
@@ -69,7 +70,7 @@ def test_check_finishes_the_judging_from_the_saved_facts(unjudged, capsys):
 
 def test_check_replaces_no_saved_verdict(folder):
     saved = (folder.path / RESULTS).read_bytes()
-    folder.save(FACTS, {"format": 1, **RunFacts(interrupted=True).to_json()})
+    save_facts(folder, RunFacts(interrupted=True))
 
     assert main(["check", str(folder.path)]) == 0
     assert (folder.path / RESULTS).read_bytes() == saved

@@ -11,6 +11,7 @@ from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.run import screen as screen_module
 from raftmon.driver.run.progress import PHASES
 from raftmon.driver.run.screen import RunScreen
+from raftmon.driver.storage.client_counts import FleetStats
 from tests.support.results import make_results
 
 MONITOR = {"packets": 1200, "truncated": 3, "dropped": 5, "queue_kernel_dropped": 2, "queue_user_dropped": 1}
@@ -76,7 +77,7 @@ def test_the_counts_of_a_rule_have_its_unit():
 
 def test_progress_names_outcomes_as_the_summary_does():
     console = Console(width=100, file=io.StringIO(), force_terminal=False)
-    RunScreen(console).work(5.0, 10.0, {"ok": 1200, "fail": 12, "info": 3, "conflicts": 10})
+    RunScreen(console).work(5.0, 10.0, FleetStats(ok=1200, fail=12, info=3, conflicts=10))
     assert "1,210 answered, 2 failed, 3 unknown" in console.file.getvalue()
 
 

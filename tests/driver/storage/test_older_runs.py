@@ -1,4 +1,4 @@
-"""Results of any release are read as today's records, and a damaged field is left out."""
+"""Results of any release are read as today's records."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ import pytest
 
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder, list_runs
+from raftmon.driver.storage.results import NoteRow
+from raftmon.driver.storage.run_folder import RESULTS, list_runs
 from tests.stored.samples import RELEASES, unpacked
-from tests.support.results import make_results, read_results
+from tests.support.results import make_results
 from tests.support.shared import SHARED
 from tests.support.verdicts import assert_verdict_everywhere
 
@@ -20,14 +21,14 @@ EXTENT = "16128 operations judged, 3 indefinite, 0 passed over"
 
 
 def upgrade_checker(name, verdict, sentence):
-    return make_results({"checkers": {name: {"valid": verdict, "sentence": sentence}}})["checkers"][name]
+    return make_results({"checkers": {name: {"valid": verdict, "sentence": sentence}}}).checkers[name]
 
 
 def test_an_old_sentence_is_taken_apart_and_stays():
     sentence = f"unknown: 16128 operations (of 5 keys) are undecided. What to do: wait (a while) ({EXTENT})"
     row = upgrade_checker("register", "unknown", sentence)
-    assert row["text"] == "16,128 operations (of 5 keys) are undecided"
-    assert (row["remedy"], row["extent"], row["sentence"]) == ("wait (a while)", EXTENT, sentence)
+    assert row.text == "16,128 operations (of 5 keys) are undecided"
+    assert (row.remedy, row.extent, row.sentence) == ("wait (a while)", EXTENT, sentence)
 
 
 @pytest.mark.parametrize(
@@ -40,7 +41,7 @@ def test_an_old_sentence_is_taken_apart_and_stays():
 )
 def test_an_old_verdict_on_raft_keeps_its_caveats(rest, caveats):
     row = upgrade_checker("invariants", "valid", f"valid: no Raft invariant violated in 1,522 messages{rest}")
-    assert row["details"].get("caveats") == caveats
+    assert row.details.get("caveats") == caveats
 
 
 def test_old_explanations_notes_and_receipts_get_their_fields():
@@ -53,18 +54,18 @@ def test_old_explanations_notes_and_receipts_get_their_fields():
             "faults": [{"name": "halves", "receipt": "confirmed", "shown_by": "9 packets"}],
         }
     )
-    (explanation,) = results["explanations"]
-    assert (explanation["checker"], explanation["finding"]) == ("register", "a read was stale")
-    assert (explanation["rule_only"], explanation["messages"]) == (False, ["MsgApp n1->n2"])
-    assert results["notes"] == [{"topic": "final reads", "text": "last reads: n1 answered 1 of 5"}]
-    assert results["faults"][0]["receipt"] == {"verdict": "confirmed", "sentence": "9 packets"}
+    (explanation,) = results.explanations
+    assert (explanation.checker, explanation.finding) == ("register", "a read was stale")
+    assert (explanation.rule_only, explanation.messages) == (False, ("MsgApp n1->n2",))
+    assert results.notes == [NoteRow("final reads", "last reads: n1 answered 1 of 5")]
+    assert results.faults[0]["receipt"] == {"verdict": "confirmed", "sentence": "9 packets"}
 
 
 def test_the_words_of_a_new_result_are_not_interpreted():
     text = f"the value was 'x. What to do: y' ({EXTENT})"
     result = with_extent(Result(Valid.NO, "mine", f"invalid: {text}").with_advice("look"), Extent(2, 0, 0))
     assert result.sentence == f"invalid: {text}. What to do: look (2 operations checked, 0 indefinite, 0 skipped)"
-    stored = Result.from_json(make_results({"checkers": {"mine": result.as_json()}})["checkers"]["mine"])
+    stored = Result.from_row(make_results({"checkers": {"mine": result.as_json()}}).checkers["mine"])
     assert (stored.text, stored.remedy, stored.sentence) == (text, "look", result.sentence)
 
 
@@ -76,11 +77,11 @@ def test_a_checker_of_a_user_reads_the_sentence_that_it_wrote():
     assert result.sentence == f"{sentence}, really"
 
 
-def test_fields_of_a_wrong_type_are_left_out_and_unknown_ones_stay(tmp_path):
-    folder = RunFolder(tmp_path)
-    assert read_results(folder) == {}
-    folder.save(RESULTS, {"valid": 3, "began_ns": "x", "faults": [7, {"name": "a", "stop_ns": []}], "newer": [1]})
-    assert read_results(folder) == {"faults": [{"name": "a"}], "newer": [1]}
+def test_an_old_run_that_decoded_no_message_gets_a_note():
+    recorder = {"packets": 1200, "sinks": {"messages": {"messages": 0}}}
+    (note,) = make_results({"sentences": [], "monitor": {"recorder": recorder}}).notes
+    assert (note.topic, note.text.partition(":")[0]) == ("Raft", "0 Raft messages decoded in 1,200 packets")
+    assert make_results({"notes": [], "monitor": {"recorder": recorder}}).notes == []
 
 
 def assert_runs_keep_their_verdicts(store):

@@ -48,9 +48,9 @@ def test_a_node_that_was_still_down_is_not_blamed(anomaly, up_s, is_blamed):
 def test_entries_that_a_fault_removed_are_blamed_on_the_fault():
     assert "a fault changed the stored data of n2" in explain(replace(LOST, changed_data=((3 * S, "n2"),))).blame
     explanation = explain(replace(LOST, changed_data=((7 * S, "n2"),)))
-    assert explanation.to_json()["rule_only"]
-    (older,) = make_results({"explanations": [{"blame": explanation.blame}]})["explanations"]
-    assert older["rule_only"]
+    assert explanation.rule_only
+    (older,) = make_results({"explanations": [{"blame": explanation.blame}]}).explanations
+    assert older.rule_only
 
 
 def test_the_first_violation_is_the_one_that_was_complete_first(wire):

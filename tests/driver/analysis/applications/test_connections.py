@@ -56,8 +56,8 @@ def find_waits(script, port=":2379"):
 )
 def test_a_host_waits_until_a_node_replies(script, is_outage):
     (wait,) = find_waits(script)
-    assert (wait["host"], wait["start_ns"], wait["stop_ns"], wait["is_outage"]) == ("c1", S, 5 * S, is_outage)
-    assert wait["at_least"] == script.endswith(REFUSED)
+    assert (wait.host, wait.start_ns, wait.stop_ns, wait.is_outage) == ("c1", S, 5 * S, is_outage)
+    assert wait.at_least == script.endswith(REFUSED)
     assert find_waits(script, port="") == [wait]
     assert find_waits(script, port=":2381") == []
 
@@ -81,7 +81,7 @@ def writes(*spans_s):
 
 
 def test_a_wait_and_the_slow_request_after_it_are_one_outage():
-    facts = RunFacts(0, 9 * S, connection_waits=find_waits(f"1 c1 n1 {REFUSED}; 5 c1 n1 {SERVED}"))
+    facts = RunFacts(began_ns=0, ended_ns=9 * S, connection_waits=find_waits(f"1 c1 n1 {REFUSED}; 5 c1 n1 {SERVED}"))
     outages = list_outages(writes((0, 0), (5, 7), (9, 9)), {"programs": ["app"]}, facts)
     assert outages == [{"start_s": 1, "ms": 6000, "at_least": False}]
 

@@ -283,7 +283,7 @@ def test_no_problem_is_found_only_without_an_outage(outages, headline, explain, 
     (folder.path / "packets.pcapng").write_bytes(find_capture("idle").read_bytes())
     decode_capture(folder.path / "packets.pcapng", folder.path / "messages.sqlite", NAMES)
     folder.save("config.json", {"config": {"workload": "register"}})
-    folder.save("results.json", {"valid": "yes", "outages": outages})
+    folder.save("results.json", {"valid": "valid", "outages": outages})
     assert explain(folder.path, ["--findings"])["headline"].startswith(headline)
 
 
@@ -296,7 +296,7 @@ def test_a_slow_link_without_a_rule_is_given_with_the_monitors_measured_delay(mo
     (folder.path / "packets.pcapng").write_bytes(find_capture("slow-to").read_bytes())
     decode_capture(folder.path / "packets.pcapng", folder.path / "messages.sqlite", NAMES)
     folder.save("config.json", {"config": {"workload": "register"}})
-    folder.save("results.json", {"valid": "yes", "config": {"workload": "register"}, "monitor": monitor})
+    folder.save("results.json", {"valid": "valid", "config": {"workload": "register"}, "monitor": monitor})
 
     reason = diagnose.diagnose_if_readable(Recording(folder)).findings[0].reason
     assert reason.startswith(f"probably raftmon itself: no rule on this link explains it{clause}")
@@ -319,7 +319,7 @@ def test_no_link_is_blamed_for_what_the_wait_for_the_monitor_explains(is_attache
     rules = [{"name": "mine", "work": "code", "call_ms": 2}]
     load["bottleneck"] = {**load, "seconds": 9, "first_ns": 0, "last_ns": last_ns, "starved": 0, "rules": rules}
     folder.save("config.json", {"config": {"workload": "register"}})
-    results = {"valid": "yes", "config": {"attached": is_attached}, "monitor": {"load": load}, "disturbed": ["slow"]}
+    results = {"valid": "valid", "config": {"attached": is_attached}, "monitor": {"load": load}, "disturbed": ["slow"]}
     folder.save("results.json", results)
 
     (finding,) = diagnose.diagnose_if_readable(Recording(folder)).findings

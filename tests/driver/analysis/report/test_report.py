@@ -1,5 +1,6 @@
 """A run's report: made of whatever files there are, and of nothing else."""
 
+import contextlib
 from dataclasses import replace
 
 import orjson
@@ -146,7 +147,9 @@ def test_a_file_that_is_absent_or_torn_leaves_only_its_part_out(tmp_path, absent
         (tmp_path / absent).write_bytes((tmp_path / absent).read_bytes()[:10])
     else:
         (tmp_path / absent).unlink()
-    text = render_report(Recording.open(tmp_path))
+    is_named = torn and absent == "results.json"
+    with pytest.warns(RuntimeWarning, match=f"left out .*{absent}") if is_named else contextlib.nullcontext():
+        text = render_report(Recording.open(tmp_path))
     assert text.endswith("</html>\n")
     assert ("there are no results" in text) == (absent == "results.json")
     assert ("there is no config.json" in text) == (absent == "config.json")

@@ -147,7 +147,8 @@ def test_a_live_run_without_results_has_its_faults_from_the_log(tmp_path):
 def test_results_of_strange_types_leave_their_part_out(tmp_path):
     whole_run(tmp_path)
     assert build_story_with(tmp_path, {})["faults"] == []
-    story = build_story_with(tmp_path, {"faults": [7], "outages": "x", "checkers": [], "began_ns": "y"})
+    with pytest.warns(RuntimeWarning, match="left out .* of .*results.json"):
+        story = build_story_with(tmp_path, {"faults": [7], "outages": "x", "checkers": [], "began_ns": "y"})
     assert story["faults"] == []
 
 

@@ -157,5 +157,5 @@ def test_the_line_about_messages_is_labelled_with_the_systems_protocol():
 def test_the_line_of_a_failed_directed_test_keeps_its_caveats():
     result = Result(Valid.YES, "invariants", "any wording", {**RAFT, "caveats": ["no vote was decoded"]})
     results = {"valid": "invalid", "checkers": {"invariants": result.as_json()}, "test": {"rule": "vote_log"}}
-    texts = [conclusion.text for conclusion in list_conclusions(results)]
+    texts = [conclusion.text for conclusion in list_conclusions(make_results(results))]
     assert "no other violation in 92,279 messages; no vote was decoded" in texts

@@ -45,7 +45,7 @@ def elect_n1(at_ms):
 
 def list_outages(history, config, facts, least_ms=500):
     """Return the cluster's outages in a history."""
-    waits = [(each["start_ns"], each["stop_ns"], each["at_least"]) for each in facts.connection_waits]
+    waits = [(each.start_ns, each.stop_ns, each.at_least) for each in facts.connection_waits]
     requests = next(
         read_requests(history, round(config.get("op_timeout_s", 2) * 1e9), work_ended_ns(config, facts), waits)
     )
@@ -88,8 +88,8 @@ def test_an_outage_of_a_node_outlasts_its_fault(measure, monkeypatch, stall, kin
 
     (row,), (incident,) = account.node_outages, account.incidents
     assert [(phase.kind, phase.ms) for phase in incident.phases] == [("fault", 3300), (kind, 3300)]
-    assert (row["start_s"], row["during"], row["outlasted"], row["after_heal_ms"]) == (1.1, {"cut": 3300}, "cut", 3300)
-    assert ("backoff_ms" in row) == (kind == "backoff")
+    assert (row.start_s, row.during, row.outlasted, row.after_heal_ms) == (1.1, {"cut": 3300}, "cut", 3300)
+    assert (row.backoff_ms is not None) == (kind == "backoff")
 
 
 def test_a_fault_that_began_long_after_an_outage_is_not_its_cause(measure):
@@ -106,7 +106,7 @@ def test_a_fault_that_began_long_after_an_outage_is_not_its_cause(measure):
 def test_the_failover_does_not_depend_on_the_clients(measure, facts, wait_ms, outage_ms):
     account = measure(ask("n1", 1000, 1860, wait_ms=wait_ms), facts=facts, raft=elect_n1(1850))
     (row,) = account.outages
-    assert (row["ms"], row["failover_ms"], "timeout_ms" in row) == (outage_ms, 760, wait_ms == 2000)
+    assert (row.ms, row.failover_ms, row.timeout_ms is not None) == (outage_ms, 760, wait_ms == 2000)
     assert [each.node for each in account.incidents] == [None]
 
 
@@ -135,7 +135,7 @@ def test_the_longest_failover_lasts_from_a_last_majority_to_the_next_commit(stop
 def test_the_timeout_of_a_client_is_no_outage_of_its_node(measure, up_ms, wait_ms, nodes):
     account = measure(ask("n1", 1000, 1860), ask("n3", 1000, up_ms, wait_ms=wait_ms))
     assert [each.node for each in account.incidents] == [None, *nodes]
-    assert [row["node"] for row in account.node_outages] == ["n1", *nodes]
+    assert [row.node for row in account.node_outages] == ["n1", *nodes]
 
 
 @pytest.mark.parametrize(("stall_ms", "count"), [(2900, 0), (1000, 1)])
@@ -216,7 +216,7 @@ def test_the_timeline_has_each_cut_of_an_intermittent_fault(tmp_path):
 
 def test_a_leader_that_is_elected_just_after_an_outage_is_not_its_failover(measure):
     (row,) = measure(ask("n1", 1000, 1860), raft=elect_n1(1905)).outages
-    assert "failover_ms" not in row
+    assert row.failover_ms is None
 
 
 def test_a_node_whose_calls_only_time_out_has_an_incident(measure):

@@ -13,6 +13,7 @@ from raftmon.adapters.hooks import POWER_CUT
 from raftmon.driver.analysis.results.client_load import describe_unsent
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.verdict.notes import describe_undecoded_traffic
+from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.rule_faults import list_rule_windows
 from raftmon.monitor.fidelity import disturbances
 from tests.driver.analysis.results.test_conclusions import HEALTHY, measure
@@ -170,7 +171,7 @@ def test_many_faults_are_totals_that_fit_80_columns():
 @pytest.mark.parametrize(("unsent", "is_shown"), [(9, False), (40, True)])
 def test_a_missed_rate_has_no_warning_if_an_incident_explains_it(unsent, is_shown):
     counts, config = {"ok": 60 - unsent, "unsent": unsent}, {"rate": 10, "nodes": 3, "clients": 5}
-    warnings = describe_unsent(counts, config, is_disturbed=False)
+    warnings = describe_unsent(FleetStats(**counts), config, is_disturbed=False)
     results = {**VALID, "clients": counts, "config": config, "warnings": warnings}
     assert "raise --clients" in shown(results, width=200)
     text = shown({**results, "incidents": [tell("n3", 0.2, 6.0, "rule black_hole")]}, width=200)
@@ -242,7 +243,8 @@ def test_a_disturbance_says_how_far_it_reaches(worst_ms, others, text):
 
 
 def test_two_leaders_are_told_and_terms_of_two_groups_are_not_one():
-    both = {"sentence": "n1 and n2 both said that they led from 4.9 s to 20.0 s, for 15.1 s"}
+    both = {"sentence": "n1 and n2 both said that they led from 4.9 s to 20.0 s, for 15.1 s", "ms": 15100.0}
+    both |= {"nodes": ["n1", "n2"], "terms": [0, 0], "group": "", "start_ns": 1, "stop_ns": 2, "witness": "status"}
     text = shown({**VALID, "leaders_at_once": [both]})
     assert "n1 led at the start, n2 at the end, term 2 → 4" in text
     assert both["sentence"] in text

@@ -32,15 +32,15 @@ def test_before_the_first_success_and_after_the_last_there_may_be_one_too():
 def test_operations_are_counted_by_kind_and_outcome():
     history = History([read(0, 10), read(0, 20, Outcome.FAIL), read(0, None, Outcome.INFO)])
     table = operation_table(history)
-    assert {name: table["read"][name] for name in ("ok", "fail", "info")} == {"ok": 1, "fail": 1, "info": 1}
-    assert table["read"]["latency_ms"]["max"] == 10.0
+    assert (table["read"].ok, table["read"].fail, table["read"].info) == (1, 1, 1)
+    assert table["read"].latency_ms["max"] == 10.0
 
 
 def test_counts_and_latencies_leave_out_the_final_reads_but_not_the_calls_of_a_test():
     workload = [Operation(process, "write", "x", 1, 0, 50 * MS, Outcome.OK) for process in (0, LAST_READS.stop)]
     final_reads = [Operation(process, "read", "x", 1, 60 * MS, 61 * MS, Outcome.OK) for process in LAST_READS[:9]]
     history = History([*workload, *final_reads])
-    assert {name: row["ok"] for name, row in operation_table(history).items()} == {"write": 2}
+    assert {name: row.ok for name, row in operation_table(history).items()} == {"write": 2}
     assert measure_latency(history) == {"p50": 50, "p99": 50, "max": 50}
 
 
@@ -48,7 +48,7 @@ def test_compare_and_sets_that_lost_a_race_are_counted():
     lost = Operation(1, "cas", "x", [1, 2], 0, 10, Outcome.FAIL, 0, seen=3, has_seen=True)
     refused = Operation(1, "cas", "x", [1, 2], 0, 10, Outcome.FAIL, 1)
     (row,) = operation_table(History([lost, refused])).values()
-    assert (row["fail"], row["lost_races"]) == (2, 1)
+    assert (row.fail, row.lost_races) == (2, 1)
 
 
 def test_faults_have_the_newest_terms_of_their_beginning_and_their_end():

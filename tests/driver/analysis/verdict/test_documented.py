@@ -7,6 +7,7 @@ from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
 from raftmon.driver.storage.config import Config, StoredSettings, save_config
+from raftmon.driver.storage.results import Explanation, KnownBugRow
 from raftmon.driver.storage.run_folder import RunFolder
 
 
@@ -31,12 +32,12 @@ def make_operation(at_ns, f, value, process=0, outcome=Outcome.OK, **more):
 )
 def test_stale_reads_are_documented_but_wrong_or_lost_writes_are_not(system, last, is_documented):
     history = History([make_operation(10, "write", 1), make_operation(20, "write", 2), last])
-    assert bool(list(note_documented(system, history, [{"checker": "register"}]))) == is_documented
+    assert bool(list(note_documented(system, history, [Explanation("register")]))) == is_documented
 
 
 @pytest.mark.parametrize(("bug", "is_documented"), [("redis-lost-writes", True), ("redis-12898", False)])
 def test_a_known_bug_is_documented_if_the_promise_names_it(bug, is_documented):
-    explanation = {"checker": "register", "known_bugs": [{"name": bug, "title": "writes are lost"}]}
+    explanation = Explanation("register", known_bugs=(KnownBugRow(bug, "writes are lost", "", []),))
     assert bool(list(note_documented("redis", History([]), [explanation]))) == is_documented
 
 

@@ -9,7 +9,8 @@ from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
 from raftmon.driver.storage.fault_record import FaultRecord
-from raftmon.driver.storage.results import FinalReads, RunFacts
+from raftmon.driver.storage.older_runs.results import upgrade_facts
+from raftmon.driver.storage.results import NO_FINAL_READS, FinalReads, RunFacts
 from tests.support.counters import make_counters
 
 MS = 1_000_000
@@ -75,7 +76,9 @@ def test_runs_of_versions_that_did_not_count_are_judged_by_their_history(answers
         for number, node in enumerate(("n1", "n2"))
         for place, good in enumerate(answers)
     ]
-    results = judged(FinalReads(2, 2), [read(0, 10), *operations])
+    history = History([read(0, 10), *operations])
+    facts = upgrade_facts({"final_reads": {"wanted": 2, "made": 2}}, lambda: history)
+    results = judged(FinalReads(**facts["final_reads"]), history)
     assert [one.details["unread"] for one in results] == ([unread] if unread else [])
 
 
@@ -84,4 +87,4 @@ def test_runs_of_versions_that_did_not_count_are_judged_by_their_history(answers
 )
 def test_a_workload_without_last_reads_needs_somebody_served_after_the_heal_or_a_quorum(late, health_after, said):
     operations = [read(0, 10), *([read(0, late)] if late else [])]
-    assert bool(judged(FinalReads(0, 0), operations, health_after=health_after)) is said
+    assert bool(judged(NO_FINAL_READS, operations, health_after=health_after)) is said

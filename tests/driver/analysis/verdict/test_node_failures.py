@@ -7,7 +7,7 @@ from raftmon.driver.analysis.verdict.node_failures import recovery_result
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import NEVER
 from raftmon.driver.run.faults.registry import fault_kind
-from raftmon.driver.storage.results import ExitKind, FinalReads, RunFacts
+from raftmon.driver.storage.results import ExitKind, ExitRow, FinalReads, RunFacts
 from raftmon.setup.util.events import MemberChanged, NodeKilled, NodePaused, NodeStarted, NodeStopped
 from raftmon.setup.util.run_log import RunLog
 from tests.support.counters import make_counters
@@ -27,8 +27,7 @@ def fault(name, *nodes, at_s=1, until_s=3, error=None):
 
 
 def exited(node, at_s, how=ExitKind.BY_ITSELF, *, exit_code=2, grace_s=30.0, stayed_down=True):
-    row = {"node": node, "program": node, "at_ns": at_s * S, "exit_code": exit_code}
-    return {**row, "how": how, "grace_s": grace_s, "stayed_down": stayed_down}
+    return ExitRow(node, node, at_s * S, exit_code, how, grace_s, stayed_down)
 
 
 def judged(
@@ -116,7 +115,9 @@ def test_a_majority_that_runs_and_does_not_serve_is_invalid():
     ids=["lifted", "spent", "added later"],
 )
 def test_a_silence_is_the_systems_once_the_rules_are_lifted(counts, spent, is_blamed):
-    facts = RunFacts(0, 9 * S, health_after=False, final_reads=UNREAD, running=list(NODES), lifted_rules=["r1"])
+    facts = RunFacts(
+        began_ns=0, ended_ns=9 * S, health_after=False, final_reads=UNREAD, running=list(NODES), lifted_rules=["r1"]
+    )
     plan = {"config": {"rules": ["n1->n2 drop"]}, "nodes": dict.fromkeys(NODES)}
     monitor = {"finished": True, "rules": {"r1": counts}, "rules_spent": spent}
     assert [result.valid for result in recovery_result(facts, plan, make_counters(monitor), RunLog())] == [
@@ -241,6 +242,6 @@ def test_the_final_reads_decide_if_nodes_are_ready_only_together():
 
 
 def test_the_facts_of_an_earlier_release_have_their_exits():
-    facts = RunFacts(**make_results({"stayed_down": [{"node": "n2", "program": "n2", "at_ns": S}]}).list_facts())
+    facts = make_results({"stayed_down": [{"node": "n2", "program": "n2", "at_ns": S}]})
     assert judged(seen={"exits": facts.exits})[0] is Valid.NO
-    assert [row["node"] for row in facts.to_json()["stayed_down"]] == ["n2"]
+    assert [row.node for row in facts.stayed_down] == ["n2"]

@@ -10,7 +10,7 @@ from msgspec import structs
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.storage.applications import APPLICATIONS
 from raftmon.driver.storage.fault_record import ReceiptRow
-from raftmon.driver.storage.results import FinalReads, RunFacts
+from raftmon.driver.storage.results import ExitKind, ExitRow, FinalReads, RunFacts
 from raftmon.driver.storage.results_writer import format_results
 from raftmon.driver.storage.run_folder import find_run
 from tests.support.recordings import judge_anew
@@ -126,10 +126,8 @@ def test_a_read_of_a_value_that_nobody_wrote_makes_it_invalid(run):
 
 
 def test_a_node_that_stayed_down_makes_it_invalid(run):
-    crash = {"node": "n2", "program": "n2", "at_ns": run.facts.ended_ns}
-    valid, failed = outcome(
-        run.judge(exits=[{**crash, "exit_code": 2, "how": "by itself", "stayed_down": True}], running=["n1", "n3"])
-    )
+    crash = ExitRow("n2", "n2", run.facts.ended_ns, 2, ExitKind.BY_ITSELF, grace_s=0.0, stayed_down=True)
+    valid, failed = outcome(run.judge(exits=[crash], running=["n1", "n3"]))
     assert (valid, failed["recovery"]) == (Valid.NO, "invalid")
 
 

@@ -13,6 +13,7 @@ from raftmon.driver.analysis.verdict.invariants import Invariants, new_violation
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
@@ -131,7 +132,7 @@ def test_a_client_that_fails_is_told_in_the_box_since_the_system_looks_unavailab
     folder = RunFolder.create(tmp_path, "run")
     folder.save(CONFIG, {"config": {"system": "memory", "workload": "register"}})
     (folder.path / "history.jsonl").write_text("")
-    facts = RunFacts(clients={"raised": "cas: TypeError: no (mine.py, line 6, in cas)"})
+    facts = RunFacts(clients=FleetStats(raised="cas: TypeError: no (mine.py, line 6, in cas)"))
     assert (
         "the adapter's client fails: cas: TypeError: no (mine.py, line 6, in cas)"
         in judge_anew(folder, facts).sentences[-1]
@@ -146,7 +147,7 @@ def test_what_a_protocol_may_do_stands_in_the_results_and_in_the_box(tmp_path):
     with contextlib.closing(open_store(record)) as connection:
         result = Invariants(connection).check(None)
     assert result.details["deviations"] == ["ovsdb: no pre-vote before Open vSwitch 3.2"]
-    results = Results(valid=Valid.YES, checkers={"invariants": result.as_json()})
+    results = Results(valid=Valid.YES, checkers={"invariants": result.to_row()})
     screen = Console(width=120, record=True, file=io.StringIO())
     screen.print(box(results, "folder", verbose=True))
     assert "no pre-vote before Open vSwitch 3.2 (allowed, not a violation)" in screen.export_text()

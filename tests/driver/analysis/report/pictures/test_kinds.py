@@ -7,6 +7,7 @@ import pytest
 
 from raftmon.driver.analysis.report.pictures.kinds import picture
 from raftmon.driver.checkers.base import Valid
+from raftmon.driver.storage.results import CheckerRow
 from tests.driver.analysis.report.pictures.broken import BROKEN, MS
 from tests.driver.checkers.making import history, op
 
@@ -18,7 +19,7 @@ def drawn(kind, text="k"):
     made, checker = BROKEN[kind](text)
     result = checker.check(made)
     assert result.valid is Valid.NO, result.sentence
-    return picture(result.as_json(), made)
+    return picture(result.to_row(), made)
 
 
 def elements(text):
@@ -63,7 +64,7 @@ def test_a_skipped_revision_is_crossed_on_the_watch_that_missed_it():
 def test_the_watches_of_the_workload_kubernetes_are_drawn_too():
     told = [{"revision": n, "events": [{"type": "put", "key": "a", "value": n, "mod": n}]} for n in (3, 4, 6)]
     made = history(op(0, "observe", told, 0, 9 * MS, start_revision=3), op(1, "update", 1, MS, 2 * MS, revision=4))
-    text = picture({"checker": "kubernetes", "details": {"examples": []}}, made)
+    text = picture(CheckerRow(Valid.NO, "kubernetes", details={"examples": []}), made)
     assert classes(text).count("line median") == 1
     assert classes(text).count("dot") == 1
 
@@ -98,7 +99,7 @@ def test_odd_results_draw_nothing_and_raise_nothing(name, details):
         op(0, "add", [1], 0, 1), op(0, "read", 5, 2, 3), op(1, "watch", {"a": 1}, 3, None), op(1, "grant", "x", 5, 6)
     )
     for one in (odd, history(), None):
-        text = picture({"checker": name, "details": details}, one)
+        text = picture(CheckerRow(Valid.NO, name, details=details or {}), one)
         assert not re.search("<script|<img", text)
         elements(text)
 
@@ -111,6 +112,6 @@ def test_a_long_history_of_locks_is_drawn_around_the_first_overlap():
         operations.append(op(n % 4, "release", None, (10 * n + late) * MS, (10 * n + late + 1) * MS, key="l"))
     made = history(*operations)
     result = BROKEN["locks"]()[1].check(made)
-    text = picture(result.as_json(), made)
+    text = picture(result.to_row(), made)
     assert "1000 times held, 300 of them drawn" in text
     assert classes(text).count("wrong") == 2
