@@ -48,7 +48,7 @@ def replayed(folder: RunFolder, *, trusted: bool, has_own_programs: bool = False
     if damage := recording.find_config_damage():
         raise InputError(f"--replay: {folder.path / CONFIG} has a value that no run of raftmon writes: {damage}")
     settings = recording.settings
-    if settings.attached:
+    if recording.is_attached:
         raise InputError(f"--replay: raftmon did not start the cluster of {folder.path}: use raftmon monitor again")
     if repetition := read_repetition(recording.config):
         raise InputError(_describe_refusal(folder, repetition))

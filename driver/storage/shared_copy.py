@@ -32,6 +32,7 @@ from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import CheckerRow, Results, TestRow
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import CONFIG, MARK, RESULTS, STORES, RunFolder, json_lines
+from raftmon.monitor.config import MONITOR_CONFIG_FILE
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError
@@ -42,7 +43,7 @@ from raftmon.setup.util.secret_variables import refer_to
 CLUSTER_OMISSION = "left out to keep your cluster's data private: all keys and values"
 
 _CLIENTS_CAPTURE = "clients.pcapng"
-_PLAIN_FILES = (MARK, CONFIG, "plan.json", "events.jsonl", "monitor.json", "monitor-config.json", RESULTS)
+_PLAIN_FILES = (MARK, CONFIG, "plan.json", "events.jsonl", "monitor.json", MONITOR_CONFIG_FILE, RESULTS)
 _FILES_WITH_OPERATIONS = ("history.jsonl", "applications.jsonl", STORES)
 _PLAIN_RESULTS = (
     "valid", "verdicts", "config", "began_ns", "ended_ns", "interrupted", "disturbed", "faults", "rule_windows",

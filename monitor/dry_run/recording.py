@@ -12,6 +12,7 @@ from pathlib import Path
 
 import orjson
 
+from raftmon.monitor.config import MONITOR_CONFIG_FILE
 from raftmon.monitor.dry_run.samples import MessageSample, Sample, add_operations
 from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket
@@ -189,7 +190,7 @@ def _read_mtu(capture: Path | None) -> int:
     """Return the MTU of the monitor that recorded a capture, or that of raftmon's links if it is unknown."""
     if capture is not None:
         with suppress(OSError, ValueError, TypeError, KeyError):
-            return int(orjson.loads(capture.with_name("monitor-config.json").read_bytes())["mtu"])
+            return int(orjson.loads(capture.with_name(MONITOR_CONFIG_FILE).read_bytes())["mtu"])
     return MTU
 
 

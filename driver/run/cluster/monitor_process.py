@@ -14,7 +14,7 @@ from pathlib import Path
 
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.monitor.config import MonitorConfig
+from raftmon.monitor.config import MONITOR_CONFIG_FILE, MonitorConfig
 from raftmon.monitor.control.client import MonitorClient, MonitorGone, wait_until_ready
 from raftmon.monitor.fidelity import DRIVER, MONITOR, PERIOD_NS, RECORDER, Heartbeats, Pulse
 from raftmon.monitor.message_rules.triggers import split_waiting
@@ -110,7 +110,7 @@ class MonitorProcess:
 
         ``codecs`` replace those of the spec, to add the adapter's settings.
         """
-        path = self._folder.path / "monitor-config.json"
+        path = self._folder.path / MONITOR_CONFIG_FILE
         config = replace(self._config(topology, system), tls=tls, codecs=codecs or self._spec.codecs)
         path.write_bytes(config.to_json())
 

@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from raftmon.driver.analysis.account.reading import read_packets, read_raft
+from raftmon.driver.analysis.account.reading import read_packets, recall_raft
 from raftmon.driver.analysis.account.record import Account, Tenure
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval, merge_series
@@ -26,7 +26,7 @@ def find_incidents(traffic: PeerTraffic, troubles: list[Trouble], *, has_lost_qu
     """Return the times in which the cluster had no leader, or a member in trouble followed none."""
     if not troubles:
         return []
-    raft = read_raft(traffic.database, traffic.capture, traffic.run.log)
+    raft = recall_raft(traffic.recording)
     if traffic.foreign or not raft.tenures:
         raft = replace(raft, tenures=list(_infer_tenures(traffic)), elections=())
     if traffic.capture_point:  # a leader announces no commit to a member that lacks the entry
@@ -39,7 +39,7 @@ def find_incidents(traffic: PeerTraffic, troubles: list[Trouble], *, has_lost_qu
         log=traffic.run.log,
         faults=faults,
         members=traffic.members,
-        capture=traffic.capture,
+        capture=traffic.recording.capture,
     )
     investigation = Investigation(account, read_packets(account, traffic.database), traffic.database)
     shorten = traffic.network.roster.names.shorten

@@ -56,9 +56,8 @@ def read_clusters(recording: Recording) -> list[PeerTraffic]:
 
     return [
         PeerTraffic(
-            database=database,
+            recording=recording,
             groups=groups,
-            zero_ns=recording.zero_ns,
             zero_utc_ns=zero_utc_ns,
             period=period,
             network=network.select(members, period),
@@ -71,7 +70,6 @@ def read_clusters(recording: Recording) -> list[PeerTraffic]:
             run=read_run(recording),
             is_etcd="etcd" in list_systems(database) or ETCD_PEER_PORT in network.ports,
             is_from_monitor=any("->" in packet.interface for packet in first),
-            capture=recording.capture,
         )
         for members in clusters
     ]

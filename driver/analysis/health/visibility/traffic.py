@@ -6,7 +6,6 @@ import sqlite3
 from collections.abc import Set
 from dataclasses import dataclass
 from functools import cached_property
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -37,6 +36,7 @@ from raftmon.driver.analysis.health.visibility.timing import (
     PROMPT_S,
     STALL_S,
 )
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.packets.view import ACK, FIN
 from raftmon.monitor.raft.database.contents import read_member_names
 from raftmon.setup.util.events import RunStarted
@@ -56,9 +56,8 @@ _JUST_BEFORE_S = 0.01  # a member that recovers catches up at once
 class PeerTraffic:
     """The segments and messages between members in ``period``. Seconds count from ``zero_ns``."""
 
-    database: sqlite3.Connection
+    recording: Recording
     groups: list[str]  # of Raft. Only the first is examined, which is the busiest
-    zero_ns: int  # on the clock of the database
     zero_utc_ns: int
     period: Interval
     network: PeerNetwork
@@ -71,7 +70,16 @@ class PeerTraffic:
     run: RunRecords
     is_etcd: bool  # some detectors rely on the order in which etcd syncs and sends
     is_from_monitor: bool  # the monitor records a packet before a rule drops or delays it
-    capture: Path | None = None
+
+    @property
+    def database(self) -> sqlite3.Connection:
+        """The messages of all clusters in the recording."""
+        return self.recording.messages
+
+    @property
+    def zero_ns(self) -> int:
+        """The time of second 0."""
+        return self.recording.zero_ns
 
     @property
     def links(self) -> dict[Link, Segments]:
@@ -291,16 +299,20 @@ class PeerTraffic:
         rows = self.database.execute(query, (*kinds, self.groups[0], *self.to_ns(during or self.period)))
         return [row for row in rows if row["source"] not in self.foreign]
 
+    @cached_property
+    def _waits_ns(self) -> dict[int, int]:
+        return read_waits_ns(self.database, self.recording.capture, self.recording.log)
+
     def select_campaigns(self, during: Interval | None = None) -> list[sqlite3.Row]:
         """Return the requests for votes that were written when they were seen. The others show no election then."""
         requests = self.select_messages("MsgPreVote", "MsgVote", during=during)
-        waits_ns = read_waits_ns(self.database, self.capture, self.run.log) if requests else {}
+        waits_ns = self._waits_ns if requests else {}
         return [row for row in requests if row["last_packet"] not in waits_ns]
 
     def find_oldest_campaign_s(self, during: Interval) -> float | None:
         """Return since when the requests for votes that were seen in a period can have waited. None if none did."""
         requests = self.select_messages("MsgVote", during=during)
-        waits_ns = read_waits_ns(self.database, self.capture, self.run.log) if requests else {}
+        waits_ns = self._waits_ns if requests else {}
         late = (row for row in requests if row["last_packet"] in waits_ns)
         return min((self.to_seconds(row["time_ns"] - waits_ns[row["last_packet"]]) for row in late), default=None)
 
