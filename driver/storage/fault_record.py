@@ -150,6 +150,11 @@ class FaultRecord(msgspec.Struct):
         return self.owner in (FaultOwner.RULE, FaultOwner.CLICK)
 
     @property
+    def is_rule_signal(self) -> bool:
+        """Whether it is the kills or the pauses of one node by a rule."""
+        return self.is_rule and not self.is_in_monitor
+
+    @property
     def kills(self) -> bool:
         """Whether it ended the processes of its nodes."""
         return Mechanism.KILL in self.mechanisms

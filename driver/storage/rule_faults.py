@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from msgspec.structs import replace
@@ -15,7 +15,7 @@ from raftmon.monitor.stored_counters import Counters, NodeActRow, RuleHitsRow, R
 from raftmon.setup.util import events
 from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.mechanisms import Mechanism
-from raftmon.setup.util.run_log import Halt, RunLog
+from raftmon.setup.util.run_log import RunLog
 
 _LINK_OPTIONS: dict[str, str] = {
     Mechanism.DELAY: "--link-latency",
@@ -130,21 +130,3 @@ def _read_hits(span: RuleHitsRow, log: RunLog) -> FaultRecord:
         in_force=(InForce(span.start_ns, span.stop_ns),),
         ends_with_hit=has_stayed,
     )
-
-
-def list_node_acts(
-    counters: Counters, ended_ns: int | None = None, downtimes: Sequence[Halt] = ()
-) -> list[FaultRecord]:
-    """Return the kills and pauses by rules. ``ended_ns`` is when the run restarted or resumed the nodes."""
-    times_ns = {key: [act.done_ns for act in acts] for key, acts in group_node_acts(counters).items()}
-    faults = []
-    for (rule, what, node), acted_ns in times_ns.items():
-        if what not in ("killed", "paused"):
-            continue
-
-        resumed_ns = max(times_ns.get((rule, "resumed", node), [0]))
-        was_resumed = what == "paused" and resumed_ns > acted_ns[-1]
-        restarts_ns = [each.stop_ns for each in downtimes if each.start_ns == acted_ns[0]]  # by the user
-        stop_ns = resumed_ns if was_resumed else min(filter(None, [*restarts_ns, ended_ns]), default=None)
-        faults.append(FaultRecord(f"rule {rule}", acted_ns[0], stop_ns, f"rule {rule} {what} {node}", nodes=(node,)))
-    return faults

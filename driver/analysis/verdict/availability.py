@@ -17,7 +17,7 @@ from raftmon.driver.checkers.base import ABOUT_APPLICATIONS, INVARIANTS_NAME, Re
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, RunFacts
-from raftmon.driver.storage.rule_faults import list_node_acts, list_rule_windows
+from raftmon.driver.storage.rule_faults import list_rule_windows
 
 _NOT_ABOUT_CLIENTS = (INVARIANTS_NAME, RECOVERY, MAJORITY, RUN, *ABOUT_APPLICATIONS)
 """The checks that say nothing about the consistency of what clients observed."""
@@ -30,10 +30,11 @@ def measure_availability(recording: Recording, measured: Results, results: Seque
     """
     facts, counters = recording.facts, recording.counters
     done = [fault for fault in facts.faults if fault.has_begun and fault.did]
+    signals = [fault for fault in recording.faults if fault.is_rule_signal]
     cutting = list_rule_windows(counters, facts.began_ns, facts.ended_ns, lasting_cuts=True)
     longest_outage_ms = max((outage.ms for outage in measured.outages), default=0.0)
     checker = Availability(
-        [*done, *cutting, *list_node_acts(counters, facts.ended_ns, recording.log.downtimes)],
+        [*done, *cutting, *signals],
         [result for result in results if result.checker not in _NOT_ABOUT_CLIENTS],
         outage_ms=None if facts.ended_ns is None else longest_outage_ms,
         outage_at_least=any(outage.at_least for outage in measured.outages),

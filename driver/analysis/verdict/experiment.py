@@ -25,7 +25,6 @@ from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.rule_faults import list_node_acts
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.util.mechanisms import Mechanism
 
@@ -48,7 +47,7 @@ def check_experiment(recording: Recording) -> list[Result]:
     unmet = list(_find_unmet(faults, counters)) if requires_acts else []
     shortfalls = [
         *find_rule_shortfalls(counters),
-        *_find_fault_shortfalls(faults, counters),
+        *_find_fault_shortfalls(faults, recording.faults),
         *(unmet or _find_leader_shortfall(faults)),
         *(_find_write_shortfall(recording.history) if requires_write else ()),
     ]
@@ -61,8 +60,13 @@ def check_experiment(recording: Recording) -> list[Result]:
     return [Result(Valid.UNKNOWN, EXPERIMENT, sentence, {"causes": causes}).with_advice(advice)]
 
 
-def collect_warnings(faults: Sequence[FaultRecord], counters: Counters, *, requires_acts: bool = False) -> list[str]:
-    """Return what lacked its full effect, and does not change the verdict. ``RunFacts`` has ``requires_acts``."""
+def collect_warnings(
+    faults: Sequence[FaultRecord], counters: Counters, acted: Sequence[FaultRecord] = (), *, requires_acts: bool = False
+) -> list[str]:
+    """Return what lacked its full effect, and does not change the verdict.
+
+    ``faults`` and ``requires_acts`` are those of ``RunFacts``, and ``acted`` is ``Recording.faults``.
+    """
     idle_rules = describe_idle_rules(counters)
     if requires_acts:
         faults = [fault for fault in faults if not describe_unmet_fault(fault)]
@@ -77,7 +81,7 @@ def collect_warnings(faults: Sequence[FaultRecord], counters: Counters, *, requi
             warnings.append(f"the fault {fault.name} was not injected: {fault.unavailable}")
         elif _met_nothing(fault):
             warnings.append(f"the fault {fault.name} showed no effect: {_get_evidence(fault)}")
-        elif _is_mismatch(fault) and (rival := _find_rival(fault, faults, counters)):
+        elif _is_mismatch(fault) and (rival := _find_rival(fault, faults, acted)):
             warnings.append(f"the fault {fault.name} is not confirmed, because {rival} hit the same node meanwhile")
     if never_due := sum(fault.never_due for fault in faults):
         warnings.append(f"the run ended before the time of {counted(never_due, 'planned fault')}")
@@ -142,18 +146,18 @@ def _find_leader_shortfall(faults: Sequence[FaultRecord]) -> Iterator[Shortfall]
         yield Shortfall("faults", sentence, "choose faults that need no leader, such as kill-one")
 
 
-def _find_fault_shortfalls(faults: Sequence[FaultRecord], counters: Counters) -> Iterator[Shortfall]:
+def _find_fault_shortfalls(faults: Sequence[FaultRecord], acted: Sequence[FaultRecord]) -> Iterator[Shortfall]:
     """Yield the faults that raised, and those without their effect, unless another fault on the node explains that."""
     advice = "see the fault's events in events.jsonl, and run it again without other faults at the same time"
     for fault in faults:
         if fault.error:
             yield Shortfall(fault.name, describe_failure(fault), advice)
-        elif _is_mismatch(fault) and not _find_rival(fault, faults, counters):
+        elif _is_mismatch(fault) and not _find_rival(fault, faults, acted):
             sentence = f"the fault {fault.name} did not have its effect: {_get_evidence(fault)}"
             yield Shortfall(fault.name, sentence, advice)
 
 
-def _find_rival(fault: FaultRecord, faults: Sequence[FaultRecord], counters: Counters) -> str | None:
+def _find_rival(fault: FaultRecord, faults: Sequence[FaultRecord], acted: Sequence[FaultRecord]) -> str | None:
     """Return the name of another fault or rule that killed or paused a node of ``fault`` while it lasted, or None.
 
     The receipt of a fault on a process looks at that process when the fault ends. If a paused node was killed in the
@@ -167,7 +171,7 @@ def _find_rival(fault: FaultRecord, faults: Sequence[FaultRecord], counters: Cou
         for other in faults
         if other is not fault and (other.hard in (CRASH, POWER_CUT) or other.mechanisms & _ON_PROCESSES)
     ]
-    for other in [*on_processes, *list_node_acts(counters)]:
+    for other in [*on_processes, *(signal for signal in acted if signal.is_rule_signal)]:
         shares_node = not set(other.nodes).isdisjoint(fault.nodes)
         if not shares_node:
             continue

@@ -129,6 +129,6 @@ def _add_remarks(results: Results, recording: Recording, answers: Answers) -> No
     results.notes += note_known_crashes(config, list_crashes(recording, facts.deaths))
 
     results.warnings += describe_unsent(facts.clients, config, is_disturbed=bool(results.disturbed))
-    results.warnings += collect_warnings(facts.faults, counters, requires_acts=facts.requires_acts)
+    results.warnings += collect_warnings(facts.faults, counters, recording.faults, requires_acts=facts.requires_acts)
     results.warnings += quote_doubt(recording.folder)
     tell_liberties(results, answers.left_out)
