@@ -154,10 +154,12 @@ def main(arguments: argparse.Namespace) -> int:
     if is_packed_run(path):
         with tempfile.TemporaryDirectory(prefix="raftmon-") as folder:
             return _check_file(unpack(path, Path(folder)).path, arguments, str(path))
-    if path.is_dir() and Recording.open(path).is_attached and not any(path.glob("history.*")):
-        return _check_recording(path, arguments)
-    if path.is_dir() and not any(path.glob("history.*")) and (problems := check_run_problems(Recording.open(path))):
-        return _report_unstarted_run(path, problems, arguments)
+    if path.is_dir() and not any(path.glob("history.*")):
+        recording = Recording.open(path)
+        if recording.is_attached:
+            return _check_attached(recording, arguments)
+        if problems := check_run_problems(recording):
+            return _report_unstarted_run(recording, problems, arguments)
     if path.is_dir() and not is_history_folder(path):
         if arguments.html is not None:
             raise InputError(f"--html draws one history, and {path} is a folder of them: name a file")
@@ -165,22 +167,24 @@ def main(arguments: argparse.Namespace) -> int:
     return _check_file(path, arguments)
 
 
-def _report_unstarted_run(path: Path, problems: list[Result], arguments: argparse.Namespace) -> int:
+def _report_unstarted_run(recording: Recording, problems: list[Result], arguments: argparse.Namespace) -> int:
     """Print why a run ended before its clients began, and return the exit status of an unknown verdict."""
+    path = recording.folder.path
     if arguments.json:
-        return _report(History([]), problems, 0.0, arguments, str(path))
+        return _report(Recording(), problems, 0.0, arguments, str(path))
     print(f"{path}: no operations")
-    print("\n".join(format_conclusions(conclude_again(RunFolder(path), problems))))
+    print("\n".join(format_conclusions(conclude_again(recording, problems))))
     print(f"verdict: {Valid.UNKNOWN.value}")
     return Valid.UNKNOWN.exit_status
 
 
-def _check_recording(path: Path, arguments: argparse.Namespace) -> int:
+def _check_attached(recording: Recording, arguments: argparse.Namespace) -> int:
     """Check the folder of an attached monitor, which has messages and no history."""
+    path = recording.folder.path
     if arguments.checker or arguments.html is not None:
         raise InputError(f"{path} has Raft messages and no history of clients: leave out --checker, --model and --html")
 
-    results = judge(Recording.open(path))
+    results = judge(recording)
     if arguments.json:
         print(_format_json({"file": str(path), **format_results(results)}))
     else:
@@ -255,7 +259,9 @@ def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: 
             tls_keys=arguments.tls_keys,
         )
     _report_ignored(_find_ignored_on_capture(arguments), combine(results))
-    return _report(history, results, time.perf_counter() - start, arguments, name, is_private=True)
+    return _report(
+        Recording.of_history(history), results, time.perf_counter() - start, arguments, name, is_private=True
+    )
 
 
 def _check_file(path: Path, arguments: argparse.Namespace, name: str | None = None) -> int:
@@ -263,18 +269,18 @@ def _check_file(path: Path, arguments: argparse.Namespace, name: str | None = No
     name = str(path) if name is None else name
     if is_capture(path):
         return _check_captures([path], arguments, name)
-    history = _read_history(path, arguments)
+    recording = Recording.of_history(_read_history(path, arguments))
     start = time.perf_counter()
-    results = _check_history(history, arguments)
+    results = _check_history(recording, arguments)
     is_private = arguments.html is not None and has_private_history(
         Recording.open(path if path.is_dir() else path.parent)
     )
-    return _report(history, results, time.perf_counter() - start, arguments, name, is_private=is_private)
+    return _report(recording, results, time.perf_counter() - start, arguments, name, is_private=is_private)
 
 
 @paged()
 def _report(
-    history: History,
+    recording: Recording,
     results: list[Result],
     seconds: float,
     arguments: argparse.Namespace,
@@ -283,6 +289,7 @@ def _report(
     is_private: bool = False,
 ) -> int:
     """Print the results, write the page of ``--html``, and return the exit status."""
+    history = recording.history
     if arguments.html is not None:
         refuse_source(arguments.html, history.meta.source)
         from raftmon.driver.analysis.report.linearization import (
@@ -293,7 +300,7 @@ def _report(
 
     if not arguments.json:
         names_checkers = bool(arguments.verbose or arguments.checker or arguments.level or arguments.per_key)
-        _print(name, history, results, seconds, names_checkers=names_checkers)
+        _print(name, recording, results, seconds, names_checkers=names_checkers)
         return combine(results).exit_status
 
     output: dict[str, Any] = {
@@ -321,7 +328,7 @@ def _find_input(arguments: argparse.Namespace) -> Path:
     return find_run(arguments.what, arguments.store).path
 
 
-def _check_history(history: History, arguments: argparse.Namespace) -> list[Result]:
+def _check_history(recording: Recording, arguments: argparse.Namespace) -> list[Result]:
     """Return the results of the checkers on a history, and on the other files of its run."""
     config = CheckConfig(
         checkers=arguments.checker,
@@ -332,7 +339,7 @@ def _check_history(history: History, arguments: argparse.Namespace) -> list[Resu
         memory_mb=arguments.memory or MEMORY_MB,
         trusted=arguments.trust,
     )
-    check = check_history(history, config, lambda name: progress(f"checking ({name})", limit_s=config.timeout_s))
+    check = check_history(recording, config, lambda name: progress(f"checking ({name})", limit_s=config.timeout_s))
     names = {checker.name for checker in check.checkers}
     verdict_on_history = combine(result for result in check.results if result.checker in names)
     _report_ignored(_find_ignored_on_history(arguments, check.checkers), verdict_on_history)
@@ -366,7 +373,7 @@ def _check_each(paths: Iterable[Path], folder: Path, arguments: argparse.Namespa
             print(f"raftmon check: skipped: {error}", file=sys.stderr)
             continue
 
-        results = _check_history(history, arguments)
+        results = _check_history(Recording.of_history(history), arguments)
         verdict = combine(results)
         verdicts[name] = verdict
         if not arguments.json:
@@ -382,15 +389,15 @@ def _format_json(value: Any) -> str:
     return orjson.dumps(value, default=repr, option=options).decode()
 
 
-def _print_history_summary(name: str, history: History) -> None:
+def _print_history_summary(name: str, recording: Recording) -> None:
     """Print the size of a history, how it was read, and the reader's problems and notes."""
+    history = recording.history
     processes = len(set(history.columns.process.tolist()))
     print(f"{name}: {len(history):,} operations of {processes:,} processes, read as {history.meta.format}")
-    if history.meta.folder is not None:
-        if system := format_system_title(Recording.open(history.meta.folder).config):
-            print(f"system: {system}")
-        for sentence in describe_interventions(Recording.open(history.meta.folder).counters):
-            print(sentence)
+    if recording.has_folder and (system := format_system_title(recording.config)):
+        print(f"system: {system}")
+    for sentence in describe_interventions(recording.counters):
+        print(sentence)
     if history.meta.read_as:
         print(f"read as: {history.meta.read_as}")
 
@@ -407,16 +414,15 @@ def _print_timeline(result: Result) -> None:
         print_diagram(result.counterexample.timeline, margin=4)
 
 
-def _print(name: str, history: History, results: Sequence[Result], seconds: float, *, names_checkers: bool) -> None:
+def _print(name: str, recording: Recording, results: Sequence[Result], seconds: float, *, names_checkers: bool) -> None:
     """Print the history's summary, the results, the verdict, and advice if the verdict is unknown.
 
     The results of a run are the lines of its summary box, unless ``names_checkers``.
     """
-    _print_history_summary(name, history)
+    _print_history_summary(name, recording)
 
-    folder = history.meta.folder
-    if folder is not None and (folder / CONFIG).exists() and not names_checkers:
-        conclusions = conclude_again(RunFolder(folder), results)
+    if (recording.folder.path / CONFIG).exists() and not names_checkers:
+        conclusions = conclude_again(recording, results)
         print("\n".join(format_conclusions(conclusions)))
         for result in results:
             if any(conclusion.checker == result.checker for conclusion in conclusions):

@@ -23,7 +23,6 @@ from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Explanation, Results, RunFacts, ScenarioRow
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.monitor.raft.database.reading import open_if_readable
 from raftmon.setup.binaries.servers import ServerMissing
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
@@ -154,14 +153,14 @@ class ScenarioExecution:
     def conclude(self, folder: RunFolder, result: AttemptResult) -> None:
         """Add the explanations of a reproduced bug to ``result``, save ``results.json``, and clean up the folder."""
         explanations: list[Explanation] = []
+        recording = Recording(folder)
         if result["outcome"] == AttemptOutcome.SHOWN:
-            recording = Recording(folder)
             recording.facts = self._judged_facts
             with contextlib.suppress(RaftmonError):  # its anomalies may be neither in the history nor on the wire
                 explanations = explain_run(recording)
         result["blame"] = [explanation.blame for explanation in explanations]
-        with open_if_readable(folder.path) as wire:
-            result["forged"] = [sentence for (sentence,) in wire.execute(_FORGED)] if wire else []
+        forged = recording.messages.execute(_FORGED) if recording.has_messages else ()
+        result["forged"] = [sentence for (sentence,) in forged]
         result["ended_s"] = time.time()
 
         scenario = self.scenario

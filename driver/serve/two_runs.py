@@ -46,7 +46,7 @@ def render_two_runs(left: Recording, right: Recording) -> str:
 def _describe_results(recording: Recording) -> dict[str, list[str]]:
     """Return the lines of the run's summary by their label."""
     lines = {"verdict": [verdict_of(recording.results) if recording.has_results else "none"]}
-    for conclusion in list_conclusions(recording.results, recording.folder):
+    for conclusion in list_conclusions(recording.results, recording):
         lines.setdefault(conclusion.label, []).append(conclusion.text)
     return lines | {"clients": list(describe_clients(recording.results))}
 

@@ -91,6 +91,13 @@ class Recording:
         recording.counters = counters or Counters()
         return recording
 
+    @classmethod
+    def of_history(cls, history: History) -> Recording:
+        """Return a recording with a history that was read already, and with the other files of its run, if any."""
+        recording = cls() if history.meta.folder is None else cls(RunFolder(history.meta.folder))
+        recording.history = history
+        return recording
+
     @cached_property
     def config(self) -> Config:
         """The content of ``config.json``. Raises InputError if a newer raftmon wrote it."""

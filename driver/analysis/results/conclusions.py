@@ -36,7 +36,6 @@ from raftmon.driver.storage.incidents import Incident, tell_incidents
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.repetition import make_fault_namer
 from raftmon.driver.storage.results import CheckerRow, Explanation, Results
-from raftmon.driver.storage.run_folder import RunFolder
 
 RUN = "run"
 """The label of problems of the run itself, such as an interruption, and the name of their result."""
@@ -90,18 +89,18 @@ class Conclusion(NamedTuple):
 
 
 def list_conclusions(
-    results: Results, folder: RunFolder | None = None, *, with_incidents: bool = True
+    results: Results, recording: Recording | None = None, *, with_incidents: bool = True
 ) -> list[Conclusion]:
-    """Return the lines of a run's verdict, the decisive ones first. With its ``folder``, they include its crashes."""
+    """Return the lines of a run's verdict, the decisive ones first. With a ``recording``, they include crashes."""
     run_verdict = results.valid
     conclusions = [Conclusion(RUN, Valid.UNKNOWN, problem, RUN) for problem in list_run_problems(results)]
     conclusions += _read_checkers(results, run_verdict)
-    if folder is not None:
-        conclusions += [Conclusion(CRASH, None, crash) for crash in list_crashes(Recording(folder), results.deaths)]
+    if recording is not None:
+        conclusions += [Conclusion(CRASH, None, crash) for crash in list_crashes(recording, results.deaths)]
     for note in results.notes:
         topic = note.topic
         conclusions.append(Conclusion(topic, None, note.text.removeprefix(f"{topic}: ")))
-    recording = Recording() if folder is None else Recording(folder)
+    recording = recording or Recording()
     incidents = recall_incidents(recording, results)
     told = list(map(make_fault_namer(recording.config), tell_incidents(incidents))) if with_incidents else []
     conclusions += [Conclusion(AVAILABILITY, None, text) for text in told + _describe_availability(results, incidents)]

@@ -25,7 +25,6 @@ from raftmon.driver.checkers.selection import chosen_checkers
 from raftmon.driver.checkers.supported_operations import PerKey, explaining
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import RunFolder
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,13 +49,11 @@ class HistoryCheck:
 
 
 def check_history(
-    history: History,
+    recording: Recording,
     config: CheckConfig,
     show_progress: Callable[[str], contextlib.AbstractContextManager[object]] = contextlib.nullcontext,
 ) -> HistoryCheck:
     """Check a history, and the other files of its run. Each checker runs inside ``show_progress(its name)``."""
-    recording = Recording() if history.meta.folder is None else Recording.open(history.meta.folder)
-    recording.history = history  # the caller has chosen how it is read
 
     def run_checker(checker: Checker, operations: History) -> Result:
         if config.per_key and not isinstance(checker, Assumptions):
@@ -84,11 +81,11 @@ def check_run_problems(recording: Recording) -> list[Result]:
     return run_checks(recording, (), only=(TEST_NAME, RUN)).results + damage
 
 
-def conclude_again(folder: RunFolder, results: Sequence[Result]) -> list[Conclusion]:
+def conclude_again(recording: Recording, results: Sequence[Result]) -> list[Conclusion]:
     """Return the lines of the verdict of a run that was checked again. What it measured is taken from its results."""
-    stored = Recording(folder).results
+    stored = recording.results
     checkers = {name: row for name, row in stored.checkers.items() if name == AVAILABILITY}
     checkers |= {result.checker: result.to_row() for result in results}
     # The run's problems are among the results (``check_run``).
     stored = structs.replace(stored, valid=combine(results), checkers=checkers, reasons=[], error=None)
-    return list_conclusions(stored, folder)
+    return list_conclusions(stored, recording)

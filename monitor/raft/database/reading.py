@@ -130,16 +130,6 @@ def open_messages(path: Path) -> contextlib.closing[sqlite3.Connection]:
     return contextlib.closing(open_store(locate_messages(path) if path.is_dir() else path))
 
 
-@contextlib.contextmanager
-def open_if_readable(path: Path) -> Iterator[sqlite3.Connection | None]:
-    """Like ``open_messages``, but the block gets None if the database is missing or cannot be opened."""
-    with contextlib.ExitStack() as stack:
-        connection = None
-        with contextlib.suppress(InputError, sqlite3.Error):
-            connection = stack.enter_context(open_messages(path))
-        yield connection
-
-
 def open_empty(wall_offset_ns: int = 0) -> sqlite3.Connection:
     """Return a finished database without messages, in memory. ``wall_offset_ns`` leads from its clock to UTC."""
     connection = _connect(":memory:")

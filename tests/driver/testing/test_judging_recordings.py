@@ -50,7 +50,7 @@ def judge(run, own_outcome="ok", liberties=None, **activity):
 
     stored = Valid(read_results(run.folder)["valid"])
     assert failed or stored is results.valid
-    again = check_history(read_history(run.folder.path), CheckConfig())
+    again = check_history(Recording.of_history(read_history(run.folder.path)), CheckConfig())
     assert combine(again.results) is stored
     assert [result.checker for result in again.results if result.checker != "run"] == list(results.checkers)
     assert bool(explain_run(Recording(run.folder))) == (stored is Valid.NO)
@@ -221,4 +221,4 @@ def test_a_forced_start_excuses_only_contradictions_across_it(run, witnesses_ns,
 def test_what_an_earlier_release_left_out_of_a_test_stays_left_out(run, left_out, verdict):
     run.edit("stores.jsonl", change_a_hash)
     run.edit("results.json", lambda results: results.update(test={"own_outcome": "ok", "left_out": left_out}))
-    assert combine(check_history(read_history(run.folder.path), CheckConfig()).results) is verdict
+    assert combine(check_history(Recording.of_history(read_history(run.folder.path)), CheckConfig()).results) is verdict

@@ -318,8 +318,9 @@ def test_no_link_is_blamed_for_what_the_wait_for_the_monitor_explains(is_attache
     load = {"wait_ms": {"p50": wait_ms, "max": wait_ms}, "busy": 0.9, "busy_most": 0.9}
     rules = [{"name": "mine", "work": "code", "call_ms": 2}]
     load["bottleneck"] = {**load, "seconds": 9, "first_ns": 0, "last_ns": last_ns, "starved": 0, "rules": rules}
-    folder.save("config.json", {"config": {"workload": "register"}})
-    results = {"valid": "valid", "config": {"attached": is_attached}, "monitor": {"load": load}, "disturbed": ["slow"]}
+    config = {"attached": is_attached}
+    folder.save("config.json", {"config": config})
+    results = {"valid": "valid", "config": config, "monitor": {"load": load}, "disturbed": ["slow"]}
     folder.save("results.json", results)
 
     (finding,) = diagnose.diagnose_if_readable(Recording(folder)).findings

@@ -26,7 +26,7 @@ def run(tmp_path):
 
 def check_again(path, **options):
     """Return the verdict of ``raftmon check``, and the names of the checks that did not pass."""
-    results = check_history(read_history(path), CheckConfig(**options)).results
+    results = check_history(Recording.of_history(read_history(path)), CheckConfig(**options)).results
     return combine(results), [result.checker for result in results if result.valid is not Valid.YES]
 
 
