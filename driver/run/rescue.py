@@ -33,7 +33,7 @@ class Rescue:
     def save_unformed(self, error: NotFormed, plan: RunPlan) -> Results:
         """Save and return the results of a run whose cluster never formed."""
         self._folder.withdraw()
-        results = Results(**self._collect_facts().list_facts(), config=plan.config.to_json(), error=str(error))
+        results = Results(**self._get_facts().list_facts(), config=plan.config.to_json(), error=str(error))
         save_results(self._folder, results)
         self._folder.hand_over()
         return results
@@ -45,7 +45,7 @@ class Rescue:
         """
         folder = self._folder
         folder.withdraw()
-        facts = self._collect_facts()
+        facts = self._get_facts()
         facts.interrupted |= isinstance(error, KeyboardInterrupt)
         was_refused = isinstance(error, InputError) and not self._has_own_drive and facts.began_ns is None
         if was_refused:
@@ -76,7 +76,7 @@ class Rescue:
     def leave_at_once(self, why: str) -> None:
         """Save what is known just before the process ends. This runs in a signal handler, so it must take no lock."""
         folder = self._folder
-        facts = self._collect_facts()
+        facts = self._get_facts()
         facts.interrupted = True
         is_unsaved = not any((folder.path / name).exists() for name in (FACTS, RESULTS))
         if is_unsaved and self.run is not None and facts.began_ns is not None:
@@ -98,8 +98,8 @@ class Rescue:
             return f"{text}\nits verdict was saved: {results.valid}"
         return text
 
-    def _collect_facts(self) -> RunFacts:
-        return RunFacts() if self.run is None else self.run.collect_facts()
+    def _get_facts(self) -> RunFacts:
+        return RunFacts() if self.run is None else self.run.facts
 
 
 def _describe_error(error: BaseException, folder: RunFolder) -> str:

@@ -21,6 +21,7 @@ The verdict is made from these records alone, so it can be made again at any tim
 from __future__ import annotations
 
 import contextlib
+import copy
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from random import Random
@@ -68,8 +69,9 @@ _CHECK_ALIVE_S = 0.2
 class Run:
     """A context manager. Inside it, the cluster runs. It must be entered in the sandbox if the system has nodes.
 
-    ``injector`` injects a fault at once, and ``faults`` has the records of these and of the scheduled ones.
+    ``injector`` injects a fault at once, and ``scheduling`` at its time. Both put its record into ``facts``.
     ``load`` is the last one that clients worked on. ``response_s`` is how long a node may take to say that it serves.
+    Tests that share a cluster share its run. Each trial of a search is a further run on it (``create_trial``).
     """
 
     def __init__(self, cluster: Cluster, folder: RunFolder | None = None, progress: Progress | None = None) -> None:
@@ -77,16 +79,14 @@ class Run:
         self.folder = folder or cluster.folder
         self.progress = progress or Progress()
         self.log = open_event_log(self.folder.events, "driver")
-        self.facts = RunFacts()
         self.injector = FaultInjector(cluster, are_nested=True)
-        self.faults = self.injector.records
+        self.facts = RunFacts(faults=self.injector.records)
         self.load: LoadSpec | None = None
         self.response_s = _RESPONSE_S
         self._fleet: ClientFleet | None = None
         self._is_connected = False
         self._begin_ns: int | None = None  # of the timed load that is working
         self._ready_ns = time.monotonic_ns()
-        self._has_ended = False
         self._shown_deaths: set[Death] = set()
 
     @classmethod
@@ -135,8 +135,6 @@ class Run:
             if error is None:
                 self.progress.phase(STOPPING_AND_DECODING if self.folder.messages.exists() else STOPPING)
         finally:
-            self.collect_facts()
-            self._has_ended = True
             try:
                 self.cluster.__exit__(kind, error, trace)
             finally:
@@ -265,7 +263,7 @@ class Run:
         """
         workers = FaultWorkers(self.cluster, faults, seed or self.cluster.spec.seed, self.progress.event)
         workers.begin(self._begin_ns or time.monotonic_ns())
-        self.faults += workers.records
+        self.facts.faults += workers.records
         try:
             yield workers.records
         finally:
@@ -350,15 +348,17 @@ class Run:
 
     # The verdict.
 
-    def collect_facts(self) -> RunFacts:
-        """Return the facts so far. A signal handler calls this, so it takes no lock."""
-        if not self._has_ended:  # afterwards, the caller may have corrected them
-            self.facts.faults = list(self.faults)
-        return self.facts
+    def open_recording(self) -> Recording:
+        """Return what has been recorded so far, for checks while the cluster runs. It has a copy of the facts."""
+        recording = Recording.so_far(self.folder, copy.copy(self.facts), self.cluster.read_counters())
+        if self.folder is not self.cluster.folder:  # all trials share the cluster's events and messages
+            recording.log = Recording(self.cluster.folder).log
+            recording.database = self.cluster.folder.messages
+        return recording
 
     def save_facts(self) -> None:
         """Save the facts, so that ``raftmon check`` can judge the run whatever happens from now on."""
-        save_facts(self.folder, self.collect_facts())
+        save_facts(self.folder, self.facts)
 
     def verdict(self) -> Results:
         """Return the results of all checks on what was recorded. Raises InputError if that cannot be read."""

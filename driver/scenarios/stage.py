@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import copy
 import shutil
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -205,20 +204,19 @@ class Stage:
         of_history = choose_checkers(self._record_workload(workload), trusted=True)
         _require_known(checkers, of_history)
 
-        facts = self.judged_facts = self._observe_nodes(
-            waits=RECOVERY in checkers or not checkers, lifts=RECOVERY in checkers
-        )
+        self._observe_nodes(waits=RECOVERY in checkers or not checkers, lifts=RECOVERY in checkers)
         caught_up(folder.path)
-        complete_facts(folder, facts)
+        recording = self._run.open_recording()
+        self.judged_facts = recording.facts
+        complete_facts(folder, recording.facts)
 
-        recording = Recording.so_far(folder, facts, self.inner.read_counters())
         results = run_checks(recording, of_history, only=checkers and (ASSUMPTIONS_NAME, *checkers)).results
         if combine(results) is not Valid.NO:  # a broken assumption voids the findings
             return None
         return next(result.sentence for result in results if result.valid is Valid.NO)
 
-    def _observe_nodes(self, *, waits: bool, lifts: bool) -> RunFacts:
-        """Return the facts so far, and record the hashes of the nodes' data."""
+    def _observe_nodes(self, *, waits: bool, lifts: bool) -> None:
+        """Take those steps of ``Run.settle`` that leave the scenario's faults and rules as they are."""
         inner = self.inner
         run = self._run
         run.end_work()
@@ -229,7 +227,6 @@ class Stage:
         run.compare_stores()
         if run.facts.lifted_rules:
             inner.restore_user_rules()
-        return copy.copy(run.collect_facts())
 
     def leader(self, timeout_s: float = 30.0) -> str:
         """Wait for a leader, and return its name."""

@@ -142,9 +142,7 @@ class TestHistory:
         if not isinstance(least_ms, int | float) or not 0 < least_ms < math.inf:
             raise InputError(f"history: least_ms is {least_ms!r}: give a positive number of milliseconds")
         inner = self._cluster.inner
-        activity = self._cluster.activity
-        faults = list(activity.faults)
-        facts = RunFacts(began_ns=activity.began_ns, ended_ns=time.monotonic_ns(), faults=faults)
+        facts = RunFacts(ended_ns=time.monotonic_ns(), faults=list(self._cluster.run.facts.faults))
         if not len(complete_facts(inner.folder, facts)):
             raise NotSetUp("no recorded operation shows whether the cluster served: use clients.working")
 

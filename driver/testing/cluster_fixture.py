@@ -76,8 +76,6 @@ class Activity:
     even with ``judge=False``.
     """
 
-    began_ns: int
-    faults: list[FaultRecord] = field(default_factory=list)
     workload: str = ""
     liberties: Liberties = field(default_factory=Liberties)
     plain_writes: PlainWrites = field(default_factory=PlainWrites)
@@ -108,8 +106,8 @@ class TestCluster:
         self.run = run
         self.inner = cluster = run.cluster
         self._injector = run.injector
-        self.activity = Activity(time.monotonic_ns(), run.faults, has_outside_backup=bool(cluster.restore_count))
-        cluster.begin_clock(self.activity.began_ns)
+        self.activity = Activity(has_outside_backup=bool(cluster.restore_count))
+        cluster.begin_clock(time.monotonic_ns())
         cluster.own_client_hosts.clear()
         self.spent = False
         self.thorough = False  # whether the test's marker has ``thorough=True``

@@ -306,11 +306,11 @@ def use_features(cluster: TestCluster) -> Iterator[Traffic | None]:
         yield None
         return
 
-    earlier_faults = len(cluster.activity.faults)
+    earlier_faults = len(cluster.run.facts.faults)
     judge = make_judge(cluster, "")
     with judge.judging(), contextlib.closing(declared.traffic(cluster)) as traffic:
         try:
             yield traffic
         finally:
-            faults = [record.name for record in cluster.activity.faults[earlier_faults:]]
+            faults = [record.name for record in cluster.run.facts.faults[earlier_faults:]]
             judge.occasion = f"after {', '.join(faults) or 'the faults of this test'}"

@@ -18,7 +18,7 @@ from raftmon.driver.analysis.verdict.checks import Kind, run_checks
 from raftmon.driver.analysis.verdict.history import choose_checkers
 from raftmon.driver.analysis.verdict.invariants import new_violations
 from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
-from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.cluster.health import has_lasting_rules, nodes_answering
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import RunPlan, make_plan
@@ -27,8 +27,6 @@ from raftmon.driver.search.faults.generator import Schedule, keeps_warm
 from raftmon.driver.search.messages.in_flight import FaultInterval, mark, states_since
 from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.fault_record import FaultRecord
-from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -136,14 +134,16 @@ class FaultExecutor:
             trial.read_back(load, _FINAL_READS_S)
             trial.compare_stores(_ASK_STORES_S)
             trouble = trouble or self._describe_first_exit()
-            facts = trial.facts
-            facts.faults = list(self._faults)
+            trial.facts.faults = list(self._faults)
 
             caught_up(cluster.folder.path, _DECODE_S)
             violations = self._new_violations()
             states = states_since(database, start_mark, _list_active_faults(records))
 
-        results = self._check(folder, facts)
+        # Only the new messages were checked. To check all of them again would slow each later trial.
+        recording = trial.open_recording()
+        checkers = choose_checkers(recording, trusted=True)
+        results = run_checks(recording, checkers, only=(Kind.HISTORY, Kind.NODES)).results
         failing = {result.checker: result.sentence for result in results if result.valid is Valid.NO}
         if violations:
             failing["invariants"] = f"invalid: {violations[0]}"
@@ -155,19 +155,10 @@ class FaultExecutor:
             trouble=trouble or next(fault_errors, None),
             unrecovered=trouble is not None and must_recover,
             faults=records,
-            began_ns=facts.began_ns,
+            began_ns=trial.facts.began_ns,
             history=folder.history.read_bytes() if failing else b"",
-            config=Recording(folder).config,
+            config=recording.config,
         )
-
-    def _check(self, folder: RunFolder, facts: RunFacts) -> list[Result]:
-        """Check the history in a trial's folder, and the nodes, as a run does."""
-        cluster = self._cluster
-        recording = Recording.so_far(folder, facts, cluster.read_counters())
-        # All trials share the cluster's events and messages. To check all messages again would slow each later trial.
-        recording.log = Recording(cluster.folder).log
-        recording.database = cluster.folder.messages
-        return run_checks(recording, choose_checkers(recording, trusted=True), only=(Kind.HISTORY, Kind.NODES)).results
 
     def _must_recover(self) -> bool:
         """Whether all nodes have to serve again after the faults so far."""

@@ -121,9 +121,13 @@ def test_a_trial_has_its_own_history_and_facts_on_the_running_cluster(simulation
             trial.wait(2.0)
         trial.settle()
         assert simulation.list_running() == NODES
+        run.cluster.kill("n3")
+        recording = trial.open_recording()
+
+    assert [halt.node for halt in recording.log.halts] == ["n3"]
 
     assert trial.facts.ended_ns - trial.facts.began_ns == 2_000_000_000
-    assert (trial.facts.health_after, len(trial.faults)) == (True, 1)
+    assert (trial.facts.health_after, len(trial.facts.faults)) == (True, 1)
     assert {event["node"] for event in json_lines(trial.folder.history) if "node" in event} == set(NODES)
     assert Recording(trial.folder).settings.seed == "7"
-    assert (run.facts.began_ns, run.faults, run.folder.history.exists()) == (None, [], False)
+    assert (run.facts.began_ns, run.facts.faults, run.folder.history.exists()) == (None, [], False)

@@ -11,7 +11,7 @@ from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
 from raftmon.adapters.registry import system
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 from raftmon.driver.checkers.base import Result, Valid
-from raftmon.driver.storage.results import Results
+from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.driver.testing.features import FeatureSet, features_of, lacks_features, make_judge, scale_limit_s
@@ -71,7 +71,7 @@ def judge_of(tmp_path):
             folder=SimpleNamespace(path=tmp_path),
             restarted=lambda: {"n1": time.monotonic_ns() if restarted else 0},
         )
-        cluster = SimpleNamespace(inner=inner, activity=Activity(0), spent=False)
+        cluster = SimpleNamespace(inner=inner, activity=Activity(), run=SimpleNamespace(facts=RunFacts()), spent=False)
         return make_judge(cluster, feature), cluster
 
     yield make
@@ -153,7 +153,7 @@ def test_a_bug_excuses_only_the_checks_that_it_names(name, checker, rules, is_ex
     (bug,) = (bug for bug in KNOWN_BUGS if bug.name == name)
     row = Result(Valid.NO, checker, "invalid: wrong", {"broken_rules": rules}).to_row()
     results = Results(valid=Valid.NO, checkers={checker: row})
-    verdict, _ = decide_test(results, Activity(0, ending_bug=bug), is_judged=True)
+    verdict, _ = decide_test(results, Activity(ending_bug=bug), is_judged=True)
     assert verdict is (Valid.YES if is_excused else Valid.NO)
 
 

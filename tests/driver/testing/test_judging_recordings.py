@@ -42,7 +42,7 @@ def judge(run, own_outcome="ok", liberties=None, **activity):
     """Return the verdict on the test, after asserting that the stored run gets the same when it is judged again."""
     failed = own_outcome != "ok"
     taken = Liberties(**{"ran_workload": True, "has_failed": failed, **(liberties or {})})
-    complete_recording(run.folder, run.facts, Activity(run.facts.began_ns, liberties=taken, **activity))
+    complete_recording(run.folder, run.facts, Activity(liberties=taken, **activity))
     results = judge_anew(run.folder, run.facts)
     test = Row(name="test_it", own_outcome=own_outcome, finding="so it says", left_out=results.test.left_out)
     (run.folder.path / "results.json").unlink()

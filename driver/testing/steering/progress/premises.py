@@ -31,7 +31,7 @@ def is_cluster_intact(cluster: TestCluster) -> bool:
 
 def _is_damaged(cluster: TestCluster) -> bool:
     inner = cluster.inner
-    records = [*cluster.activity.faults, *(inner.damages if isinstance(inner, ObservedCluster) else ())]
+    records = [*cluster.run.facts.faults, *(inner.damages if isinstance(inner, ObservedCluster) else ())]
     if exceeds_promises(list(records), len(cluster.nodes), hooks(inner.adapter).survives):
         return True
     return inner.monitor is not None and bool(describe_changed_data(read_counters(inner.monitor)))

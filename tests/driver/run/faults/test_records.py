@@ -21,7 +21,7 @@ def test_each_cut_has_its_own_period(simulation):
     assert [(period.started.fault, period.stop_ns is None) for period in periods] == [("cut-1", True), ("cut-2", False)]
 
     cluster.heal()
-    rows = cluster.activity.faults
+    rows = cluster.run.facts.faults
     assert [row.stop_ns for row in rows] == [period.stop_ns for period in Recording(inner.folder).log.faults]
     assert all(row.stop_ns for row in rows)
     assert (rows[1].links, rows[1].mechanisms) == (("n2->n3", "n3->n2"), {"reject"})
