@@ -262,9 +262,10 @@ def _plan_comparison(arguments: argparse.Namespace) -> Comparison:
     if fault and arguments.systems:
         return Comparison(matrix, fault)
 
-    matrix = matrix.change(
-        workloads=("uniform",), options=(*list_compared_options(run_arguments.given_options), *options)
-    )
+    left_out = set(run_arguments.given_options)
+    if fault and "intermittent" not in fault and "random" not in fault:
+        left_out.add("--mtbf")  # it would have no effect, and cause a warning
+    matrix = matrix.change(workloads=("uniform",), options=(*list_compared_options(left_out), *options))
     if not fault:
         matrix = matrix.change(faults=tuple(FAILURES[name] for name in COMPARED))
     return Comparison(matrix, fault, has_reckons_timers=True)

@@ -17,6 +17,7 @@ from raftmon.driver.analysis.account.reading import read_account
 from raftmon.driver.analysis.plots.course import Course, measure_course
 from raftmon.driver.analysis.plots.figure import PlotPanel, PlottedRun, draw_figure
 from raftmon.driver.analysis.results.statistics import list_failovers_ms
+from raftmon.driver.histories.history import Integers
 from raftmon.driver.histories.outages import answer_times, longest_silence_ms
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, TIMERS_OF_2021
 from raftmon.driver.storage.recording import Recording
@@ -39,6 +40,7 @@ class Observation(msgspec.Struct, frozen=True, kw_only=True):
 
     server: str = ""
     kept_leader: bool | None = None
+    new_leaders: int | None = None
     failover_ms: float | None = None
     """The longest failover. It is None if one ``is_unfinished``."""
     is_unfinished: bool = False
@@ -58,7 +60,6 @@ class ComparedRun(Observation, frozen=True, kw_only=True):
 
     def to_json(self) -> dict[str, Any]:
         """Return the run's figures."""
-        shows_leaders = self.failover_ms is not None or self.is_unfinished or self.kept_leader
         return {
             "experiment": self.experiment,
             "system": self.system,
@@ -66,7 +67,7 @@ class ComparedRun(Observation, frozen=True, kw_only=True):
             "verdict": self.row.verdict,
             "longest_outage_ms": self.outage_ms,
             "longest_outage_at_least": self.row.outage_at_least,
-            "leaders": len(self.course.leaders) if self.course and shows_leaders else None,
+            "leaders": self.new_leaders,
             "call_p50_ms": self.row.call_p50_ms,
             "call_p99_ms": self.row.call_p99_ms,
             "unsent": self.row.unsent,
@@ -147,20 +148,31 @@ def observe_run(recording: Recording) -> Observation:
     account = read_account(recording, results)
     failovers_ms = list_failovers_ms(account, began_ns, results.ended_ns)
     is_unfinished = math.inf in (failovers_ms or ())
+    new_leaders = [leader for leader in account.raft.leaders if began_ns <= leader.latest_ns <= results.ended_ns]
 
     # A short outage is not in the results. It matters here, because the better setting often has only such outages.
     stopped_ns = min(results.ended_ns, began_ns + round(recording.settings.duration_s * 1e9))
-    silence_ms = round(longest_silence_ms(answer_times(recording.history), began_ns, stopped_ns), 1)
+    gap_ms = measure_longest_gap_ms(answer_times(recording.history), began_ns, stopped_ns, results.ended_ns)
 
     return Observation(
         server=spec_of(recording.settings.server or ""),
         kept_leader=_ask_nodes_if_leader_stayed(results) if failovers_ms is None else not failovers_ms,
+        new_leaders=None if failovers_ms is None else len(new_leaders),
         failover_ms=max(failovers_ms) if failovers_ms and not is_unfinished else None,
         is_unfinished=is_unfinished,
-        outage_ms=max((outage.ms for outage in results.outages), default=silence_ms),
+        outage_ms=max((outage.ms for outage in results.outages), default=gap_ms),
         course=measure_course(recording),
         warnings=[*results.warnings, *(f"disturbed: {why}" for why in results.disturbed)],
     )
+
+
+def measure_longest_gap_ms(answers_ns: Integers, began_ns: int, stopped_ns: int, ended_ns: int) -> float:
+    """Return the longest time without a response. Clients ``stopped`` to call, and then their last calls ``ended``.
+
+    A gap that is open when they stop lasts until the next response. Later gaps only show that few calls are left.
+    """
+    late_ns = answers_ns[(answers_ns >= stopped_ns) & (answers_ns <= ended_ns)]
+    return round(longest_silence_ms(answers_ns, began_ns, int(late_ns.min()) if len(late_ns) else stopped_ns), 1)
 
 
 def _ask_nodes_if_leader_stayed(results: Results) -> bool | None:

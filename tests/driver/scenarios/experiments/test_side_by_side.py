@@ -2,18 +2,29 @@
 
 import csv
 import json
+import math
 import pickle
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import msgspec
+import numpy as np
 import pytest
 from msgspec.structs import replace
 
+from raftmon.driver.analysis.account.record import RaftAccount, Tenure
+from raftmon.driver.analysis.results.statistics import list_failovers_ms
 from raftmon.driver.cli import compare, main, run_options
 from raftmon.driver.scenarios.experiments.reckon import COMPARED
-from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, Observation, draw_comparison, observe_run
+from raftmon.driver.scenarios.experiments.side_by_side import (
+    ComparedRun,
+    Observation,
+    draw_comparison,
+    measure_longest_gap_ms,
+    observe_run,
+)
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
 from raftmon.driver.trials.rows import RunRow
@@ -182,6 +193,20 @@ def test_without_messages_the_outages_are_ranked_and_that_is_said_first(tmp_path
     assert "failover (ms)" not in output
 
 
+@pytest.mark.parametrize(
+    ("answers_ms", "gap_ms"),
+    [([100, 534, 900, 1000], 434), ([300, 600, 900, 1350, 1990], 450), ([300, 600, 900, 2500], 300)],
+    ids=["short", "open when the clients stop", "only the final reads follow"],
+)
+def test_an_outage_under_500_ms_has_its_real_length(answers_ms, gap_ms):
+    assert measure_longest_gap_ms(np.array(answers_ms) * 10**6, 0, 10**9, 2 * 10**9) == gap_ms
+
+
+def test_reckons_settings_cause_no_warning_under_the_users_fault(tmp_path, made, capsys):
+    assert main(["compare", f"--store={tmp_path}", "--", "--fault=kill-leader"]) == 0
+    assert "warning" not in capsys.readouterr().err
+
+
 def test_a_comparison_without_a_fault_is_refused_before_its_runs(tmp_path, made, capsys):
     assert main(["compare", f"--store={tmp_path}", "--", "--fault", "none"]) == 64
     assert ("leaves no failover to compare" in capsys.readouterr().err, made) == (True, [])
@@ -250,13 +275,19 @@ def test_a_failover_is_measured_from_the_messages_and_is_missing_if_they_are_enc
 
 @pytest.mark.servers
 @pytest.mark.sandbox
-def test_a_run_shows_a_kept_leader_a_short_outage_and_a_failover_that_did_not_end(tmp_path, capsys):
-    def compare_under(fault):
-        options = [f"--fault={fault}", "--duration=3", "--rate=20", "--leader=n1"]
-        main(["compare", "--systems=etcd(election_ms=2000)", f"--store={tmp_path}", "--json", "--", *options])
-        ((figures,),) = json.loads(capsys.readouterr().out).values()
-        return figures
+def test_a_leader_that_pauses_briefly_is_kept_and_its_outage_has_a_length(tmp_path, capsys):
+    options = ["--fault=pause-n1@1s..1.3s", "--duration=3", "--rate=20", "--leader=n1"]
+    main(["compare", "--systems=etcd(election_ms=3000)", f"--store={tmp_path}", "--json", "--", *options])
 
-    paused = compare_under("pause-n1@1s..1.3s")
-    assert (paused["kept_leader"], paused["leaders"], paused["longest_failover_ms"]) == (True, 0, None)
-    assert paused["longest_outage_ms"] > 200
+    ((figures,),) = json.loads(capsys.readouterr().out).values()
+    assert (figures["kept_leader"], figures["leaders"], figures["longest_failover_ms"]) == (True, 0, None)
+    assert figures["longest_outage_ms"] > 200
+
+
+@pytest.mark.parametrize(
+    ("lost_ms", "commits_ms", "failovers_ms"), [(9000, {}, []), (1000, {3: 1700}, [700]), (1000, {}, [math.inf])]
+)
+def test_a_kept_leader_differs_from_a_failover_that_did_not_end(lost_ms, commits_ms, failovers_ms):
+    tenure = Tenure("n1", term=2, start_ns=0, stop_ns=lost_ms * 10**6, voters=())
+    raft = RaftAccount(tenures=[tenure], first_commits_ns={term: ms * 10**6 for term, ms in commits_ms.items()})
+    assert list_failovers_ms(SimpleNamespace(has_gaps=False, raft=raft), 1, 5 * 10**9) == failovers_ms
