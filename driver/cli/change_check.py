@@ -14,6 +14,7 @@ from dataclasses import asdict
 
 from rich.table import Table
 
+from raftmon.adapters.registry import hide_in_command
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say, show
 from raftmon.driver.cli.disk_full import StoreRoom
@@ -74,7 +75,7 @@ def main(arguments: argparse.Namespace) -> int:
         max_runs=arguments.most_runs,
         seed=arguments.seed,
         timeout_s=timeout_s,
-        options=arguments.options,
+        options=hide_in_command(arguments.options, system),  # the ledger's name and Dask's log must have no secret
         dask=arguments.dask,
         resume=arguments.resume,
     )

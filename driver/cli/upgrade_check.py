@@ -17,6 +17,7 @@ from typing import Any
 
 from rich.table import Table
 
+from raftmon.adapters.registry import hide_in_command
 from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.console import print_json, say, show
 from raftmon.driver.cli.disk_full import StoreRoom
@@ -94,7 +95,7 @@ def main(arguments: argparse.Namespace) -> int:
         jobs=arguments.jobs,
         dask=arguments.dask,
         resume=arguments.resume,
-        options=tuple(arguments.options),
+        options=tuple(hide_in_command(arguments.options, system_name)),  # for the ledger's name and Dask's log
     )
     check = UpgradeCheck(config)
     check_cells(check.cells)

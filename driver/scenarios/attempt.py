@@ -74,9 +74,9 @@ class Attempt(Trial):
         return row.verdict == AttemptOutcome.NOT_SET_UP and not is_users_error
 
     def _play(self, request: AttemptRequest, launcher: Launcher) -> AttemptResult:
-        from raftmon.driver.scenarios.worker import handle_request  # slow to import, and only attempts need it
+        from raftmon.driver.scenarios.worker import handle_request, preload_modules  # slow to import
 
-        play = partial(launcher.call_in_sandbox, partial(handle_request, request), self.time_limit_s)
+        play = partial(launcher.call_in_sandbox, partial(handle_request, request), self.time_limit_s, preload_modules)
         result = play()
         # The steps may need further servers. Install each that the attempt misses, and start over.
         for _ in range(_MOST_SERVERS):

@@ -178,9 +178,18 @@ def _describe_failure(error: Exception) -> _Failure:
     return _Failure(with_place(error), EXIT_INTERNAL if place_in_user_code(error) is None else EXIT_USAGE)
 
 
-def call_in_new_sandboxes(functions: Iterator[Callable[[], Any]]) -> Iterator[Any]:
+class SandboxCall(NamedTuple):
+    """A ``function`` for a new sandbox. ``preload`` is called before the fork, so later forks share its imports."""
+
+    function: Callable[[], Any]
+    preload: Callable[[], object] | None = None
+
+
+def call_in_new_sandboxes(calls: Iterator[SandboxCall]) -> Iterator[Any]:
     """Yield the result of each function, which is called in a fork with its own sandbox."""
-    for function in functions:
+    for function, preload in calls:
+        if preload is not None:
+            preload()
         with ForkedCall(partial(_call_in_sandbox, function)) as call:
             try:
                 result = call.wait()

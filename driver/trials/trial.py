@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import abc
+import contextlib
+import os
+import signal
 import subprocess
 import threading
 from collections.abc import Callable, Sequence
@@ -13,7 +16,7 @@ from typing import Any, TypeVar
 
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.rows import RunRow
-from raftmon.driver.trials.sandbox_worker import SandboxWorker, call_in_new_sandboxes
+from raftmon.driver.trials.sandbox_worker import SandboxCall, SandboxWorker, call_in_new_sandboxes
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.python_child import end_with_parent
 
@@ -48,7 +51,7 @@ class Launcher:
 
     def __init__(self) -> None:
         self._command: subprocess.Popen[bytes] | None = None
-        self._forker: SandboxWorker[Callable[[], Any], Any] | None = None
+        self._forker: SandboxWorker[SandboxCall, Any] | None = None
         self._is_killed = False
 
     def run_command(self, words: Sequence[str], time_limit_s: float) -> subprocess.CompletedProcess[bytes]:
@@ -69,14 +72,16 @@ class Launcher:
             raise
         return subprocess.CompletedProcess(words, process.returncode, output, errors)
 
-    def call_in_sandbox(self, function: Callable[[], Result], time_limit_s: float) -> Result:
+    def call_in_sandbox(
+        self, function: Callable[[], Result], time_limit_s: float, preload: Callable[[], object] | None = None
+    ) -> Result:
         """Return the result of a picklable function, from a new sandbox. Raises as ``SandboxWorker.execute`` does."""
         if self._forker is None:
             self._forker = SandboxWorker(call_in_new_sandboxes, stays_outside=True)
         self._forker.timeout_s = time_limit_s
         try:
             self._check_not_killed()
-            result: Result = self._forker.execute(function)
+            result: Result = self._forker.execute(SandboxCall(function, preload))
         except BaseException:
             self.close()
             raise
@@ -104,7 +109,14 @@ class Launcher:
 
 def _terminate(process: subprocess.Popen[bytes], grace_s: float) -> None:
     """Send SIGTERM, so that a run saves what it has. SIGKILL follows later, and also ends its sandbox."""
-    process.terminate()
-    killer = threading.Timer(grace_s, process.kill)
-    killer.daemon = True
-    killer.start()
+
+    def kill_group() -> None:
+        if process.poll() is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+    if process.poll() is None:
+        process.terminate()
+        killer = threading.Timer(grace_s, kill_group)
+        killer.daemon = True
+        killer.start()

@@ -77,7 +77,7 @@ def test_an_attempt_that_lacks_a_server_is_made_again_once_it_is_installed(monke
     outcomes = [{"outcome": "could not be set up", "missing": "etcd@3.6.4"}, {"outcome": "shown"}]
     installed: list[str] = []
 
-    launcher = SimpleNamespace(call_in_sandbox=lambda _function, _limit_s: outcomes.pop(0))
+    launcher = SimpleNamespace(call_in_sandbox=lambda *_: outcomes.pop(0))
     monkeypatch.setattr(attempt, "with_servers", lambda *_: None)
     monkeypatch.setattr(attempt, "resolve", installed.append)
     scenario = Scenario("a", "etcd", "t", "s", "n", ("etcd@3.5.16",))
