@@ -1,9 +1,13 @@
 """Checks and judges folders that a test has made or changed."""
 
+import sqlite3
+
+import msgspec
 from msgspec import structs
 
 from raftmon.driver.analysis.verdict.checks import Kind, run_checks
 from raftmon.driver.analysis.verdict.judge import judge
+from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.recording import Recording
 
 
@@ -29,3 +33,23 @@ def check_messages(folder, history, workload, *, live=False):
 def check_applications(recording):
     """Return the results on the user's programs."""
     return run_checks(recording, (), only=[Kind.APPLICATION]).results
+
+
+def make_recording(facts, config=None, **parts):
+    """Return a recording without a folder. ``config`` is the content of config.json, ``parts`` are properties."""
+    recording = Recording()
+    recording.facts = facts
+    recording.config = msgspec.convert(config or {}, Config)
+    vars(recording).update(parts)
+    return recording
+
+
+def make_messages(*, has_appends=False, removed_ns=None):
+    """Return a database with only what the checks of the nodes ask: entries that were sent, and a member's removal."""
+    database = sqlite3.connect(":memory:")
+    database.executescript("CREATE TABLE messages (id, time_ns, kind, entries); CREATE TABLE entries (message, detail)")
+    if has_appends or removed_ns is not None:
+        database.execute("INSERT INTO messages VALUES (1, ?, 'MsgApp', 1)", (removed_ns,))
+    if removed_ns is not None:
+        database.execute("INSERT INTO entries VALUES (1, 'remove_node')")
+    return database

@@ -15,9 +15,8 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outages import find_answered
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import FinalReads, RunFacts
+from raftmon.driver.storage.results import FinalReads
 from raftmon.driver.storage.rule_faults import list_rule_windows
-from raftmon.monitor.stored_counters import Counters
 
 _LAST_READS_ADVICE = (
     "see why the nodes do not serve (nodes/NAME in the run's folder); if the system only needs longer to come back, "
@@ -26,21 +25,14 @@ _LAST_READS_ADVICE = (
 
 
 def check_final_reads(recording: Recording) -> list[Result]:
-    """Return ``last_reads_result`` for a recording."""
-    facts, counters = recording.facts, recording.counters
-    timed_rules = list_rule_windows(counters, facts.began_ns, facts.ended_ns)
-    return last_reads_result(recording.history, facts, [*facts.faults, *timed_rules], counters)
-
-
-def last_reads_result(
-    history: History, facts: RunFacts, faults: Sequence[FaultRecord], monitor: Counters
-) -> list[Result]:
     """Return *unknown* with the reason if some keys were not read after the last heal, otherwise nothing.
 
     Without faults, a sample of the keys is enough if no read failed. If a workload has no last reads, an operation must
-    have succeeded. ``faults`` include the rules that were active for a time.
+    have succeeded. A rule that was active for a time counts as a fault.
     """
+    facts, monitor = recording.facts, recording.counters
     final = facts.final_reads
+    faults = [*facts.faults, *list_rule_windows(monitor, facts.began_ns, facts.ended_ns)]
     injected = [fault for fault in faults if fault.did]
     rules = {window.name: window.sentence for window in list_rule_windows(monitor) if window.stop_ns is None}
     for name in list_lasting_rules(monitor):
@@ -60,7 +52,7 @@ def last_reads_result(
     first_error = f"; the first error: {final.error}" if final.error else ""
     is_sufficient_sample = not injected and unread < final.wanted and not final.error
     if not final.wanted:
-        if facts.health_after is not False or not _is_silent_since_heal(history, injected):
+        if facts.health_after is not False or not _is_silent_since_heal(recording.history, injected):
             return []
         why = "after the last heal no operation succeeded, and no quorum of the nodes answered"
     elif not unread or is_sufficient_sample:

@@ -17,11 +17,8 @@ from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import CONFIG
-from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.events import MemberChanged
-from raftmon.setup.util.run_log import RunLog
 
 _WRITES = ("write", "cas", "add", "append", "enqueue", "delete")
 _REPORT_DELAY_NS = 1_500_000_000
@@ -38,51 +35,27 @@ class Isolation(NamedTuple):
 
 
 def check_majority(recording: Recording) -> list[Result]:
-    """Return ``majority_result`` for a recording."""
-    plan = {**recording.folder.read(CONFIG), "began_ns": recording.facts.began_ns}
-    raft, removed_ns = _replicates_by_raft(recording), find_first_removal_ns(recording)
-    return majority_result(recording.history, plan, recording.counters, recording.log, raft=raft, removed_ns=removed_ns)
-
-
-def _replicates_by_raft(recording: Recording) -> bool:
-    with contextlib.suppress(RaftmonError, sqlite3.Error):
-        entries = "SELECT 1 FROM messages WHERE kind = 'MsgApp' AND entries > 0 LIMIT 1"
-        return recording.messages.execute(entries).fetchone() is not None
-    return False
-
-
-def majority_result(
-    history: History,
-    plan: Mapping[str, Any],
-    monitor: Counters,
-    log: RunLog,
-    *,
-    raft: bool = False,
-    removed_ns: int = NEVER,
-) -> list[Result]:
     """Return a result if a leader acknowledged writes while it was cut off from all other nodes.
 
     A write counts if it was called and acknowledged during the cut, and the node reported all that time that it leads.
-    ``plan`` is the content of config.json. ``raft`` is whether the nodes replicate a
-    log by Raft messages. The result is *unknown* if they do not, and if the adapter does not define whether the system
-    needs a majority (``AdapterHooks.needs_majority``). ``removed_ns`` is when a message first removed a member.
+    The result is *unknown* if the nodes replicate no log by Raft messages, and if the adapter does not define whether
+    the system needs a majority (``AdapterHooks.needs_majority``).
 
     No correct leader can do this: the write's entry did not exist before the cut, and no other node got it before the
     response. But is the leader alone never a majority? It is if the others were removed, and a new member may be a node
     that the cut spares. So only writes before the first change of members count, and later ones get a caveat.
     Could a client have turned to another node? The history then names that node, and the write does not count.
     """
-    nodes = list(plan.get("nodes") or ())
-    needs_majority = plan.get("needs_majority")
-    began_ns = plan.get("began_ns") or 0
+    nodes, needs_majority = list(recording.config.nodes), recording.config.needs_majority
     if len(nodes) < 2 or needs_majority is False:
         return []
 
-    changed_ns = min([removed_ns, *(change.time_ns for change in log.select(MemberChanged))])
+    log = recording.log
+    changed_ns = min([find_first_removal_ns(recording), *(change.time_ns for change in log.select(MemberChanged))])
     if any(fault.started.changes_members for fault in log.faults):
         changed_ns = 0  # a user's fault may have changed them long before it reported that
 
-    cuts = [*to_builtins(monitor.rule_windows), *map(asdict, log.sender_cuts)]
+    cuts = [*to_builtins(recording.counters.rule_windows), *map(asdict, log.sender_cuts)]
     caveats = []
     for isolation in find_isolations(nodes, cuts):
         # A follower may forward writes, so only those count after which the node still claimed to lead.
@@ -92,15 +65,23 @@ def majority_result(
         until_ns = leadership.stop_ns or NEVER
         acknowledged = [
             write
-            for write in _acknowledged_writes(history, isolation)
+            for write in _acknowledged_writes(recording.history, isolation)
             if (write.return_ns or NEVER) + _REPORT_DELAY_NS < until_ns
         ]
         if certain := [write for write in acknowledged if write.end_ns < changed_ns]:
-            return [_report_isolated_leader(isolation, certain, began_ns, is_bug=bool(needs_majority or raft))]
+            is_bug = needs_majority or _replicates_by_raft(recording)
+            return [_report_isolated_leader(isolation, certain, recording.facts.began_ns or 0, is_bug=is_bug)]
         if acknowledged:
             why = f"whether {isolation.node} had a majority during a cut was not checked, because the members changed"
             caveats = [Result(Valid.YES, MAJORITY, f"valid: {why}")]
     return caveats
+
+
+def _replicates_by_raft(recording: Recording) -> bool:
+    with contextlib.suppress(RaftmonError, sqlite3.Error):
+        entries = "SELECT 1 FROM messages WHERE kind = 'MsgApp' AND entries > 0 LIMIT 1"
+        return recording.messages.execute(entries).fetchone() is not None
+    return False
 
 
 def _report_isolated_leader(isolation: Isolation, writes: list[Operation], began_ns: int, *, is_bug: bool) -> Result:

@@ -18,8 +18,8 @@ import contextlib
 import math
 import signal
 import sqlite3
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Collection, Iterable, Iterator
+from typing import NamedTuple
 
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES, UNCLEAR
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
@@ -27,18 +27,17 @@ from raftmon.driver.analysis.anomalies.explain import tampered
 from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, list_lasting_rules
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import NEVER
+from raftmon.driver.storage.config import Settings
 from raftmon.driver.storage.fault_record import FaultRecord, InForce
 from raftmon.driver.storage.recording import Recording, list_faults
 from raftmon.driver.storage.results import ExitKind, ExitRow, RunFacts
 from raftmon.driver.storage.rule_faults import list_rule_windows
-from raftmon.driver.storage.run_folder import CONFIG
 from raftmon.monitor.fidelity import Spoils, describe_drops, describe_starvation, find_disturbances
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.limits import STOP_GRACE_S
 from raftmon.setup.util.events import MemberChanged, NodeDied, NodeStarted
 from raftmon.setup.util.mechanisms import Mechanism
-from raftmon.setup.util.run_log import RunLog
 
 _ACCEPT = "--allow-crash accepts it"
 _ACCEPT_IN_TEST = "your own test accepts it with judge=False"
@@ -64,41 +63,14 @@ class _Failure(NamedTuple):
 
 
 def check_recovery(recording: Recording) -> list[Result]:
-    """Return ``recovery_result`` for a recording."""
-    if recording.facts.running is None:
-        return []
-    plan, removed_ns = recording.folder.read(CONFIG), find_first_removal_ns(recording)
-    return recovery_result(recording.facts, plan, recording.counters, recording.log, tampered(recording), removed_ns)
-
-
-def find_first_removal_ns(recording: Recording) -> int:
-    """Return when an entry that removes a member was first sent, or NEVER. A user's own tool may have asked for it."""
-    query = "SELECT min(time_ns) FROM entries JOIN messages ON messages.id = message WHERE detail = 'remove_node'"
-    with contextlib.suppress(RaftmonError, sqlite3.Error):
-        return recording.messages.execute(query).fetchone()[0] or NEVER
-    return NEVER
-
-
-def recovery_result(
-    facts: RunFacts,
-    plan: Mapping[str, Any],
-    monitor: Counters,
-    log: RunLog,
-    tampered: Sequence[str] = (),
-    removed_ns: int = NEVER,
-) -> list[Result]:
-    """Return a result if a node has failed, otherwise nothing.
-
-    ``plan`` is the content of config.json, ``monitor`` that of monitor.json. ``tampered`` describes messages that rules
-    copied or forged. ``removed_ns`` is when a message first removed a member.
-    """
-    config = plan.get("config") or {}
-    if config.get("allow_crash") or facts.out_of_space or facts.running is None or not plan.get("nodes"):
+    """Return a result if a node has failed, otherwise nothing."""
+    facts = recording.facts
+    if facts.running is None or facts.out_of_space or recording.settings.allow_crash or not recording.config.nodes:
         return []
 
-    failures = list(_NodeJudge(facts, plan, monitor, log, tampered, removed_ns).find_failures())
+    failures = list(_NodeJudge(recording).find_failures())
     details = {"exits": list(facts.exits), "not_serving": list(facts.not_serving), "running": list(facts.running)}
-    acceptance = _ACCEPT_IN_TEST if plan.get("test") else _ACCEPT
+    acceptance = _ACCEPT_IN_TEST if recording.config.test else _ACCEPT
     if certain := [failure.sentence for failure in failures if not failure.doubt]:
         advice = f"see the nodes' logs (nodes/NAME in the run's folder); {acceptance}"
         return [Result(Valid.NO, RECOVERY, f"invalid: {'; '.join(certain)}", details).with_advice(advice)]
@@ -108,6 +80,14 @@ def recovery_result(
     doubts = "; ".join(f"{failure.sentence}; {failure.doubt}" for failure in failures)
     advice = "run it again" if any(failure.is_disturbed for failure in failures) else acceptance
     return [Result(Valid.UNKNOWN, RECOVERY, f"unknown: {doubts}", details).with_advice(advice)]
+
+
+def find_first_removal_ns(recording: Recording) -> int:
+    """Return when an entry that removes a member was first sent, or NEVER. A user's own tool may have asked for it."""
+    query = "SELECT min(time_ns) FROM entries JOIN messages ON messages.id = message WHERE detail = 'remove_node'"
+    with contextlib.suppress(RaftmonError, sqlite3.Error):
+        return recording.messages.execute(query).fetchone()[0] or NEVER
+    return NEVER
 
 
 def list_hindrances(faults: Iterable[FaultRecord]) -> Iterator[InForce]:
@@ -122,33 +102,25 @@ def list_hindrances(faults: Iterable[FaultRecord]) -> Iterator[InForce]:
 
 
 class _NodeJudge:
-    """Applies the rule to one recording. The arguments are those of ``recovery_result``."""
+    """Applies the rule to one recording."""
 
-    def __init__(
-        self,
-        facts: RunFacts,
-        plan: Mapping[str, Any],
-        monitor: Counters,
-        log: RunLog,
-        tampered: Sequence[str],
-        removed_ns: int,
-    ) -> None:
-        self._facts = facts
-        self._config = plan.get("config") or {}
-        self._nodes = list(plan["nodes"])
-        self._monitor = monitor
-        self._log = log
+    def __init__(self, recording: Recording) -> None:
+        self._facts = facts = recording.facts
+        self._settings = recording.settings
+        self._nodes = list(recording.config.nodes)
+        self._monitor = monitor = recording.counters
+        self._log = log = recording.log
 
-        self._tampered = [*tampered, *describe_changed_data(monitor)]
-        if self._config.get("scripts") and monitor.modified and not describe_changed_data(monitor):
+        self._tampered = [*tampered(recording), *describe_changed_data(monitor)]
+        if self._settings.scripts and monitor.modified and not describe_changed_data(monitor):
             self._tampered.append("rules in Python may have changed what nodes sent")
 
         # If a user's own tool has removed a member, the recording does not say which.
         is_named = any(change.role == "removed" for change in log.select(MemberChanged))
         is_named |= any(death.was_removed for death in log.select(NodeDied))
-        self._unnamed_removal_ns = NEVER if is_named else removed_ns
+        self._unnamed_removal_ns = NEVER if is_named else find_first_removal_ns(recording)
 
-        survives = frozenset(SURVIVES if plan.get("survives") is None else plan["survives"])
+        survives = frozenset(SURVIVES if recording.config.survives is None else recording.config.survives)
         faults = [*facts.faults, *self._list_kills()]
         self._destructive = list(_find_destructive_faults(faults, len(self._nodes), survives))
 
@@ -178,7 +150,7 @@ class _NodeJudge:
                 sentence = f"{program} did not end within {row.grace_s:g} s of its SIGTERM {at}, and was killed"
                 starvation = describe_starvation(self._monitor, at_ns, until_ns)
                 yield from self._unless_excused(sentence, node, at_ns, starvation, is_stop=True)
-        elif self._config.get("scripts") and row.exit_code == -signal.SIGKILL:
+        elif self._settings.scripts and row.exit_code == -signal.SIGKILL:
             for failure in self._unless_excused(f"{program} got a SIGKILL {at}", node, at_ns):
                 yield failure._replace(doubt="your Python rules may have sent it (use context.kill)")
         elif row.exit_code != 0 or at_ns < self._unnamed_removal_ns:
@@ -231,7 +203,7 @@ class _NodeJudge:
         """Whether the run itself may have kept the nodes from serving."""
         if any(fault.error for fault in self._facts.faults):
             return True
-        return _may_have_rules_at_end(self._config, self._monitor, self._facts)
+        return _may_have_rules_at_end(self._settings, self._monitor, self._facts)
 
     def _judge_service(self) -> Iterator[_Failure]:
         """Yield the running voters that did not serve at the end, or the majority if no node did."""
@@ -264,7 +236,7 @@ class _NodeJudge:
         running = [node for node in self._facts.running or () if node in self._nodes and roles[node] == "voter"]
         healthy = [node for node in running if node not in damaged]
         if 2 * len(healthy) > len(self._nodes):
-            waited_s = self._config.get("start_timeout_s", 0)
+            waited_s = self._settings.start_timeout_s
             majority = f"{', '.join(healthy)} ran {self._describe_end()}, a majority"
             disturbance = self._describe_disturbance(waited_s)
             yield _Failure(
@@ -316,10 +288,10 @@ def _find_crashed_nodes(crashes: Iterable[FaultRecord], at_ns: int) -> set[str]:
     return nodes
 
 
-def _may_have_rules_at_end(config: Mapping[str, Any], monitor: Counters, facts: RunFacts) -> bool:
+def _may_have_rules_at_end(settings: Settings, monitor: Counters, facts: RunFacts) -> bool:
     """Whether rules of the user may have been in force while the recovery was judged."""
     if facts.lifted_rules is not None:
         return bool(list_lasting_rules(monitor))  # added after the others were lifted
-    if config.get("scripts") or any("@" not in rule for rule in config.get("rules") or ()):
+    if settings.scripts or any("@" not in rule for rule in settings.rules):
         return True
     return any(window.stop_ns is None for window in list_rule_windows(monitor, None, facts.ended_ns))

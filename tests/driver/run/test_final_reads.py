@@ -8,10 +8,9 @@ import pytest
 
 from raftmon.adapters.base import Definite
 from raftmon.adapters.file_check import FileReport
-from raftmon.driver.analysis.verdict.final_reads import last_reads_result
+from raftmon.driver.analysis.verdict.final_reads import check_final_reads
 from raftmon.driver.checkers.kafka import Kafka
 from raftmon.driver.histories.event_writer import EventWriter
-from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run import final_reads
@@ -21,7 +20,7 @@ from raftmon.driver.workloads.base import Call
 from raftmon.driver.workloads.deliveries import LogWorkload
 from raftmon.setup.topology import Topology
 from tests.driver.workloads.fake_store import FakeStore
-from tests.support.counters import make_counters
+from tests.support.recordings import make_recording
 
 ALL = ["k0", "k1", "k2"]
 
@@ -198,6 +197,6 @@ def test_reads_that_fail_for_lack_of_a_pattern_get_the_advice_for_the_file(tmp_p
 
     final = read_back(cluster(path, system, 1), Reads(1), 1.0, most_s=0.1)
 
-    (result,) = last_reads_result(History([]), RunFacts(final_reads=final), [], make_counters())
+    (result,) = check_final_reads(make_recording(RunFacts(final_reads=final)))
     assert system.warning in result.sentence
     assert "faults" not in result.sentence

@@ -47,7 +47,7 @@ def test_a_known_bug_is_documented_if_the_promise_names_it(bug, is_documented):
 )
 def test_a_crash_is_named_by_its_message_and_version(version, message, is_known):
     config = {"system": "antietcd", "server": f"antietcd@{version}"}
-    assert any("antietcd-locks" in note["text"] for note in note_known_crashes(config, [message])) == is_known
+    assert any("antietcd-locks" in note.text for note in note_known_crashes(config, [message])) == is_known
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.driver.analysis.verdict.final_reads import describe_partial_reads, last_reads_result
+from raftmon.driver.analysis.verdict.final_reads import check_final_reads, describe_partial_reads
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
@@ -12,6 +12,7 @@ from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.older_runs.results import upgrade_facts
 from raftmon.driver.storage.results import NO_FINAL_READS, FinalReads, RunFacts
 from tests.support.counters import make_counters
+from tests.support.recordings import make_recording
 
 MS = 1_000_000
 HEALED = [FaultRecord("power-cut", stop_ns=50 * MS, did="cut the power of all nodes")]
@@ -23,7 +24,8 @@ def read(process, at_ms, outcome=Outcome.OK, node="n1"):
 
 
 def judged(final, operations=(), faults=HEALED, **facts):
-    return last_reads_result(History(list(operations)), RunFacts(final_reads=final, **facts), faults, make_counters())
+    facts = RunFacts(final_reads=final, faults=list(faults), **facts)
+    return check_final_reads(make_recording(facts, history=History(list(operations))))
 
 
 def test_a_cluster_that_never_came_back_is_unknown_with_the_first_error():
@@ -38,12 +40,9 @@ def test_a_rule_that_was_in_force_to_the_end_is_named_where_no_node_answered():
     window = {"name": "r1", "rule": "MsgVote drop", "start_ns": 1, "stop_ns": None, "hits": 7, "links": []}
     over = {**window, "name": "r2", "stop_ns": 20 * MS}
     final = FinalReads(5, 0, 5, {"n1": 0}, "no leader")
-    (result,) = last_reads_result(
-        History([]),
-        RunFacts(final_reads=final, ended_ns=90 * MS),
-        HEALED,
-        make_counters({"rule_windows": [window, over]}),
-    )
+    facts = RunFacts(final_reads=final, ended_ns=90 * MS, faults=list(HEALED))
+    counters = make_counters({"rule_windows": [window, over]})
+    (result,) = check_final_reads(make_recording(facts, counters=counters))
     assert "earlier, for example with @0s..8s (rule r1: MsgVote drop (acted on 7)); else see why" in result.sentence
 
 

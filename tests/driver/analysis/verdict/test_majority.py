@@ -2,10 +2,12 @@
 
 import pytest
 
-from raftmon.driver.analysis.verdict.majority import find_isolations, majority_result
+from raftmon.driver.analysis.verdict.majority import check_majority, find_isolations
 from raftmon.driver.checkers.base import Valid
+from raftmon.driver.storage.results import RunFacts
 from tests.driver.checkers.making import FAIL, INFO, history, op
 from tests.support.counters import make_counters
+from tests.support.recordings import make_messages, make_recording
 from tests.support.run_logs import parse_log
 
 S = 1_000_000_000
@@ -32,9 +34,10 @@ LEADS = (says(0),)
 
 
 def judged(*operations, windows=CUT, events=LEADS, needs=True, **options):
-    plan = {"nodes": dict.fromkeys(NODES), "needs_majority": needs, "began_ns": 0}
+    plan = {"nodes": dict.fromkeys(NODES, ("", None)), "needs_majority": needs}
     monitor = {"rule_windows": windows}
-    found = majority_result(history(*operations), plan, make_counters(monitor), parse_log(events), **options)
+    parts = {"history": history(*operations), "counters": make_counters(monitor), "log": parse_log(events)}
+    found = check_majority(make_recording(RunFacts(began_ns=0), plan, messages=make_messages(**options), **parts))
     return (found[0].valid, found[0].sentence) if found else (None, "")
 
 
@@ -74,11 +77,11 @@ def test_a_node_that_does_not_lead_may_send_clients_on():
 
 def test_whether_a_majority_is_needed_is_known_of_raft_and_of_what_the_adapter_says():
     """Terms alone prove nothing: those of Redis Sentinel count failovers."""
-    assert judged(write(3, 3.1), needs=None, raft=True)[0] is Valid.NO
+    assert judged(write(3, 3.1), needs=None, has_appends=True)[0] is Valid.NO
     valid, sentence = judged(write(3, 3.1), needs=None)
     assert valid is Valid.UNKNOWN
     assert "give the adapter needs_majority = True or False" in sentence
-    assert judged(write(3, 3.1), needs=False, raft=True) == (None, "")
+    assert judged(write(3, 3.1), needs=False, has_appends=True) == (None, "")
 
 
 def test_a_cluster_whose_members_changed_is_not_asked():

@@ -1,17 +1,19 @@
 """When a node has failed: each case of the rule, and each of its premises and excuses."""
 
+from unittest.mock import patch
+
 import pytest
 
 from raftmon.adapters.hooks import CRASH, POWER_CUT, SURVIVES
-from raftmon.driver.analysis.verdict.node_failures import recovery_result
+from raftmon.driver.analysis.verdict.node_failures import check_recovery
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.histories.history import NEVER
 from raftmon.driver.run.faults.registry import fault_kind
 from raftmon.driver.storage.results import ExitKind, ExitRow, FinalReads, RunFacts
 from raftmon.setup.util.events import MemberChanged, NodeKilled, NodePaused, NodeStarted, NodeStopped
 from raftmon.setup.util.run_log import RunLog
 from tests.support.counters import make_counters
 from tests.support.faults import make_fault
+from tests.support.recordings import make_messages, make_recording
 from tests.support.results import make_results
 
 S = 1_000_000_000
@@ -36,11 +38,17 @@ def judged(
     """``seen`` has further facts, the log's ``events``, and ``removed_ns``."""
     seen = {"exits": [exited(*end) for end in ended], "final_reads": READ if served else UNREAD, **(seen or {})}
     log = RunLog(seen.pop("events", ()))
-    removed_ns = seen.pop("removed_ns", NEVER)
+    removed_ns = seen.pop("removed_ns", None)
     running = [node for node in NODES if node not in dict(ended)] if running is None else running
     facts = RunFacts(began_ns=0, ended_ns=9 * S, health_after=served, faults=list(faults), running=running, **seen)
-    plan = {"config": {"start_timeout_s": 60, **config}, "nodes": dict.fromkeys(NODES), "survives": list(survives)}
-    found = recovery_result(facts, plan, make_counters(monitor), log, tampered, removed_ns)
+    plan = {
+        "config": {"start_timeout_s": 60, **config},
+        "nodes": dict.fromkeys(NODES, ("", None)),
+        "survives": list(survives),
+    }
+    messages = make_messages(removed_ns=removed_ns)
+    with patch("raftmon.driver.analysis.verdict.node_failures.tampered", return_value=tampered):
+        found = check_recovery(make_recording(facts, plan, counters=make_counters(monitor), log=log, messages=messages))
     return (found[0].valid, found[0].sentence) if found else (None, "")
 
 
@@ -118,11 +126,10 @@ def test_a_silence_is_the_systems_once_the_rules_are_lifted(counts, spent, is_bl
     facts = RunFacts(
         began_ns=0, ended_ns=9 * S, health_after=False, final_reads=UNREAD, running=list(NODES), lifted_rules=["r1"]
     )
-    plan = {"config": {"rules": ["n1->n2 drop"]}, "nodes": dict.fromkeys(NODES)}
+    plan = {"config": {"rules": ["n1->n2 drop"]}, "nodes": dict.fromkeys(NODES, ("", None))}
     monitor = {"finished": True, "rules": {"r1": counts}, "rules_spent": spent}
-    assert [result.valid for result in recovery_result(facts, plan, make_counters(monitor), RunLog())] == [
-        Valid.NO
-    ] * is_blamed
+    results = check_recovery(make_recording(facts, plan, counters=make_counters(monitor)))
+    assert [result.valid for result in results] == [Valid.NO] * is_blamed
 
 
 @pytest.mark.parametrize(("exit_code", "valid"), [(-9, Valid.UNKNOWN), (2, Valid.NO)])
@@ -157,9 +164,7 @@ def test_a_silence_that_something_explains_accuses_nobody():
     assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop"]) == (None, "")
     assert judged(served=False, monitor={"finished": True, "copies_lost": 9}) == (None, "")
     assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop @0s..2s"])[0] is Valid.NO
-    assert recovery_result(RunFacts(), {"config": {}, "nodes": {"n1": {}}}, make_counters(), RunLog()) == [], (
-        "an older run"
-    )
+    assert check_recovery(make_recording(RunFacts(), {"nodes": {"n1": ("", None)}})) == [], "an older run"
 
 
 @pytest.mark.parametrize("exit_code", [0, 2, -9, -15])
