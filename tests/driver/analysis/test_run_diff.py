@@ -56,7 +56,7 @@ def test_the_first_message_out_of_order_is_named(tmp_path: Path) -> None:
 
 
 def test_verdicts_and_times_of_faults_are_compared(tmp_path: Path) -> None:
-    fault = {"did": "killed n1", "start_ns": 1_000_000_000}
+    fault = {"name": "kill-n1", "did": "killed n1", "start_ns": 1_000_000_000}
     late = {**RESULT, "valid": "invalid", "checkers": {"register": {"valid": "invalid"}}}
     before = run(tmp_path, [], {**RESULT, "faults": [fault]})
     after = run(tmp_path, [], {**late, "faults": [{**fault, "start_ns": 2_000_000_000}]})

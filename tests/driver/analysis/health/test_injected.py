@@ -9,8 +9,8 @@ from tests.support.counters import make_counters
 from tests.support.faults import list_faults
 
 MS = 1_000_000
-UNKNOWN = FaultRecord("rule mine", 100, None, "")
-KILL = FaultRecord("kill-leader", 90, 200, "killed n2", nodes=frozenset({"n2"}), mechanisms=frozenset({"kill"}))
+UNKNOWN = FaultRecord("rule mine", 100, None, "it acted")
+KILL = FaultRecord("kill-leader", 90, 200, "killed n2", nodes=("n2",), mechanisms=frozenset({"kill"}))
 
 
 def test_the_kill_alone_is_the_cause_of_a_dead_member():
@@ -23,16 +23,14 @@ def test_a_rule_with_unknown_effects_may_be_the_cause_of_a_dead_member_that_no_f
 
 
 def test_what_began_after_a_trouble_is_not_its_first_cause():
-    disk = FaultRecord("slow-disk", 2100 * MS, None, "")
-    later = FaultRecord("rule mine", 3300 * MS, None, "")
+    disk = FaultRecord("slow-disk", 2100 * MS, None, "it acted")
+    later = FaultRecord("rule mine", 3300 * MS, None, "it acted")
     assert select_injections([later, disk], {"n2"}, 2900 * MS, 7400 * MS) == [disk, later]
 
 
 def test_a_pause_is_not_the_cause_of_connections_that_a_rule_rejected():
-    pause = FaultRecord(
-        "pause-majority", 3000 * MS, 5100 * MS, "", nodes=frozenset({"n1"}), mechanisms=frozenset({"pause"})
-    )
-    rule = FaultRecord("rule r1", 5000 * MS, None, "", nodes=frozenset({"n1", "n3"}), mechanisms=frozenset({"reject"}))
+    pause = FaultRecord("pause-majority", 3000 * MS, 5100 * MS, "", nodes=("n1",), mechanisms=frozenset({"pause"}))
+    rule = FaultRecord("rule r1", 5000 * MS, None, "it acted", nodes=("n1", "n3"), mechanisms=frozenset({"reject"}))
     assert select_injections([pause, rule], {"n1"}, 3000 * MS, 9000 * MS, Cause.REFUSED.traits.mechanisms) == [rule]
 
 

@@ -164,8 +164,8 @@ def test_a_failover_without_messages_is_split(measure, monkeypatch, dial_ms, dis
     monkeypatch.setattr(outages, "read_packets", lambda *_: packets)
     reports = [(0, "n1", "leader"), (2400, "n1", "silent"), (5100, "n3", "silent"), (6100, "n2", "leader")]
     log = RunLog(Status(node=node, role=role, time_ns=at_ms * MS) for at_ms, node, role in reports)
-    place = {"nodes": frozenset(["n3"]), "mechanisms": frozenset([Mechanism.DISK])}
-    disk = FaultRecord("disk", 2100 * MS, disk_until_ms * MS, "", wait_ns=600 * MS, **place)
+    place = {"nodes": ("n3",), "mechanisms": frozenset([Mechanism.DISK])}
+    disk = FaultRecord("disk", 2100 * MS, disk_until_ms * MS, "it acted", wait_ns=600 * MS, **place)
     known = {
         "log": log,
         "faults": [kill("n1", 2000), disk][: 2 if disk_until_ms else 1],

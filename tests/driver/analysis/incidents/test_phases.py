@@ -12,7 +12,7 @@ from raftmon.driver.analysis.messages.links import Contact, LinkHold
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outage import Outage
-from raftmon.driver.storage.fault_record import CutPeriod, FaultRecord, InForce
+from raftmon.driver.storage.fault_record import CutPeriod, FaultRecord, InForce, ReceiptRow
 from raftmon.driver.storage.incidents import Incident, PhaseKind, tell_incidents
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.store import MessageStore, open_store
@@ -158,7 +158,7 @@ def test_the_time_in_which_a_rule_hides_campaigns_is_no_election_timeout(explain
     unanswered = lead("n1", ["n2"], 2, 1100, 2000, is_answered=False)
     late = message("MsgPreVote", "n3", "n1", 3, at_ms=2400, packet=packet)
     first = explain(
-        None, 2.31, [*unanswered, *elect_n2(), late], FaultRecord("rule mine", 1010 * MS, 2100 * MS, "")
+        None, 2.31, [*unanswered, *elect_n2(), late], FaultRecord("rule mine", 1010 * MS, 2100 * MS, "it acted")
     ).phases[0]
     assert (first.kind, first.end_s, first.causes) == ("no-majority", end_s, ("rule mine",))
 
@@ -187,8 +187,8 @@ def elect_n2_later():
 
 
 def rule(name, start_ms, stop_ms, link, mechanism, **fields):
-    known = {"links": frozenset([link]), "mechanisms": frozenset([mechanism]), "is_in_monitor": True}
-    return FaultRecord(name, start_ms * MS, stop_ms * MS, name, nodes=frozenset(link.split("->")), **known, **fields)
+    known = {"links": (link,), "mechanisms": frozenset([mechanism]), "is_in_monitor": True}
+    return FaultRecord(name, start_ms * MS, stop_ms * MS, name, nodes=tuple(link.split("->")), **known, **fields)
 
 
 def hold(link, effect, start_ms, stop_ms, wait_ms=0, **fields):
@@ -293,15 +293,15 @@ def test_a_stray_loss_leaves_no_backoff(explain, drops, kind):
 
 @pytest.mark.parametrize(("kill_ms", "causes"), [(1010, ("kill",)), (1500, ("disk", "kill"))])
 def test_a_fault_just_before_a_kill_is_blamed_only_if_the_leader_lost_its_majority_first(explain, kill_ms, causes):
-    disk = FaultRecord("disk", 905 * MS, None, "disk", nodes=frozenset(["n1"]), mechanisms=frozenset([Mechanism.DISK]))
+    disk = FaultRecord("disk", 905 * MS, None, "disk", nodes=("n1",), mechanisms=frozenset([Mechanism.DISK]))
     assert explain(None, 2.31, list(elect_n2()), disk, cut("kill", kill_ms, 9000, "n1")).causes == causes
 
 
 @pytest.mark.parametrize(("other_stop_ms", "text"), [(4000, "during slow-disk on n3"), (500, "during slow-disk")])
 def test_of_two_faults_with_one_name_the_phase_says_which(explain, other_stop_ms, text):
     disk = FaultRecord("slow-disk", 1000 * MS, 3000 * MS, "disk", mechanisms=frozenset([Mechanism.DISK]))
-    hung = replace(disk, nodes=frozenset(["n3"]), wait_ns=2000 * MS)
-    other = replace(disk, nodes=frozenset(["n2"]), wait_ns=MS, in_force_ns=0, stop_ns=other_stop_ms * MS)
+    hung = replace(disk, nodes=("n3",), wait_ns=2000 * MS)
+    other = replace(disk, nodes=("n2",), wait_ns=MS, in_force_ns=0, stop_ns=other_stop_ms * MS)
     assert [phase.text for phase in explain("n3", 3.0, [], other, hung).phases] == [text]
 
 
@@ -354,12 +354,12 @@ def test_a_quick_restart_does_not_lengthen_its_kill(explain):
 
 @pytest.mark.parametrize(("node", "causes"), [("n3", ("slow-disk",)), ("n2", ())])
 def test_a_slow_disk_is_a_cause_only_on_a_node_that_the_clients_need(explain, node, causes):
-    disk = FaultRecord("slow-disk", 0, None, "", nodes=frozenset([node]), mechanisms=frozenset([Mechanism.DISK]))
+    disk = FaultRecord("slow-disk", 0, None, "it acted", nodes=(node,), mechanisms=frozenset([Mechanism.DISK]))
     assert explain("n3", 3.0, [], disk).causes == causes
 
 
 def test_a_fault_on_the_leader_does_not_hide_the_cut_of_the_node_that_deposed_it(explain):
-    disk = FaultRecord("slow-disk", 0, None, "", nodes=frozenset(["n1"]), mechanisms=frozenset([Mechanism.DISK]))
+    disk = FaultRecord("slow-disk", 0, None, "it acted", nodes=("n1",), mechanisms=frozenset([Mechanism.DISK]))
     deposal = message("MsgAppResp", "n2", "n1", 3, at_ms=1005)
     assert explain(None, 2.31, [deposal, *elect_n2()], cut("cut", 200, 1004, "n1 n2"), disk).causes == ("cut",)
 
@@ -367,7 +367,7 @@ def test_a_fault_on_the_leader_does_not_hide_the_cut_of_the_node_that_deposed_it
 def inside(name, nodes, wait_ms=0, start_ms=0, **fields):
     """Return a slow disk, or without ``wait_ms`` a CPU limit."""
     known = {
-        "nodes": frozenset(nodes.split()),
+        "nodes": tuple(nodes.split()),
         "mechanisms": frozenset([Mechanism.DISK if wait_ms else Mechanism.PAUSE]),
     }
     return FaultRecord(name, start_ms * MS, None, name, wait_ns=wait_ms * MS, **known, **fields)
@@ -380,7 +380,7 @@ def inside(name, nodes, wait_ms=0, start_ms=0, **fields):
         (inside("disk", "n2", 100), "", ("kill",)),  # far below the election timeout
         (inside("disk", "n1", 2500, 1200), "", ("kill",)),  # its node is dead
         (inside("limit", "n2"), ", with limit in force", ("kill",)),
-        (inside("limit", "n2", verdict="inconclusive"), "", ("kill",)),
+        (inside("limit", "n2", receipt=ReceiptRow("inconclusive")), "", ("kill",)),
     ],
 )
 def test_a_fault_inside_a_voter_prolongs_failed_elections_only_by_long_waits(explain, fault, ending, causes):
@@ -395,7 +395,7 @@ def test_a_fault_inside_a_voter_prolongs_failed_elections_only_by_long_waits(exp
         inside("limit", "n3"),
         inside("fast disk", "n1 n2 n3", 20),
         FaultRecord("mine", 0, None, "it names no node"),
-        FaultRecord("compact", 0, None, "", nodes=frozenset(["n3"]), mechanisms=frozenset([Mechanism.MAINTENANCE])),
+        FaultRecord("compact", 0, None, "it acted", nodes=("n3",), mechanisms=frozenset([Mechanism.MAINTENANCE])),
     ],
     ids=lambda fault: fault.name,
 )

@@ -226,7 +226,7 @@ def test_a_node_whose_calls_only_time_out_has_an_incident(measure):
 
 @pytest.mark.parametrize(("delay_s", "took_ms", "count"), [(0.1, 610, 0), (0.001, 610, 1), (0.1, 1900, 1)])
 def test_the_latency_of_the_topology_is_no_outage(measure, delay_s, took_ms, count):
-    latency = FaultRecord("--link-latency", 0, None, "", delay_s=delay_s, owner=FaultOwner.TOPOLOGY)
+    latency = FaultRecord("--link-latency", 0, None, "it acted", delay_s=delay_s, owner=FaultOwner.TOPOLOGY)
     slow = Operation(3, "read", "k", 1, 1000 * MS, (1000 + took_ms) * MS, Outcome.OK, node="n3")
     incidents = measure(ask("n1"), [slow], faults=[latency]).incidents
     assert [incident.causes for incident in incidents] == [()] * count

@@ -3,6 +3,7 @@
 from unittest.mock import patch
 
 import pytest
+from msgspec import structs
 
 from raftmon.adapters.hooks import CRASH, POWER_CUT, SURVIVES
 from raftmon.driver.analysis.verdict.node_failures import check_recovery
@@ -204,7 +205,7 @@ def test_a_crash_in_a_stop_counts_even_if_the_system_cannot_start_again(survives
 
 def judge_hang(*faults, grace_s=30.0, events=(), monitor=None):
     """n2 gets SIGTERM at 20 s."""
-    stop = {**fault("stop-n2", "n2", at_s=20, until_s=51), "mechanisms": ["kill"]}
+    stop = structs.replace(fault("stop-n2", "n2", at_s=20, until_s=51), mechanisms=frozenset(["kill"]))
     exits = [exited("n2", 20, ExitKind.HANG_IN_STOP, exit_code=-9, grace_s=grace_s)]
     events = [NodeKilled(node="n2", time_ns=50 * S, took_ns=30 * S), *events]
     return judged(stop, *faults, seen={"exits": exits, "events": events}, monitor=monitor)
