@@ -10,6 +10,7 @@ import pytest
 
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
+from raftmon.driver.storage.fault_record import ReceiptRow
 from raftmon.driver.storage.results import NoteRow
 from raftmon.driver.storage.run_folder import RESULTS, list_runs
 from tests.stored.samples import RELEASES, unpacked
@@ -58,7 +59,7 @@ def test_old_explanations_notes_and_receipts_get_their_fields():
     assert (explanation.checker, explanation.finding) == ("register", "a read was stale")
     assert (explanation.rule_only, explanation.messages) == (False, ("MsgApp n1->n2",))
     assert results.notes == [NoteRow("final reads", "last reads: n1 answered 1 of 5")]
-    assert results.faults[0]["receipt"] == {"verdict": "confirmed", "sentence": "9 packets"}
+    assert results.faults[0].receipt == ReceiptRow("confirmed", "9 packets")
 
 
 def test_the_words_of_a_new_result_are_not_interpreted():

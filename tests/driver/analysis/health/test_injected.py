@@ -5,7 +5,6 @@ from raftmon.driver.analysis.health.explanation.attribution import select_inject
 from raftmon.driver.analysis.health.words.findings import quote_injections
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.setup.util.run_log import RunLog
-from tests.support.counters import make_counters
 from tests.support.faults import list_faults
 
 MS = 1_000_000
@@ -38,7 +37,7 @@ def read_rules(count):
     """Return the injections of a run in which so many rules acted."""
     window = {"rule": "n1->n2 and MsgApp drop", "start_ns": 1, "stop_ns": 2, "hits": 3, "links": []}
     windows = [{**window, "name": f"r{number + 1}"} for number in range(count)]
-    return list_faults([], RunLog([]), make_counters({"rule_windows": windows}))
+    return list_faults([], RunLog([]), {"rule_windows": windows})
 
 
 def test_a_few_rules_are_quoted_once():

@@ -431,7 +431,7 @@ def test_a_fault_on_messages_has_only_the_kind_of_its_own_rule():
     known = {"start_ns": 5, "stop_ns": 9, "links": [], "mechanisms": ["messages"]}
     window = {**known, "name": "fault-lose-1", "rule": "MsgApp drop", "hit_links": ["n1->n2"], "hit_kinds": ["MsgApp"]}
     counters = {"rule_windows": [window], "rule_owners": {"fault-lose-1": "fault"}}
-    (fault,) = list_faults({"faults": [{**known, "name": "lose-messages", "did": "lost"}]}, RunLog(), counters)
+    (fault,) = list_faults([{**known, "name": "lose-messages", "did": "lost"}], RunLog(), counters)
     assert fault.kinds == {"MsgApp"}
 
 

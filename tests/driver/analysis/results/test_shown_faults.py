@@ -45,14 +45,16 @@ def test_a_kill_by_a_click_and_the_window_of_a_rules_file_are_faults_and_a_lasti
         {"name": "timed", "start_ns": 13 * S, "stop_ns": 16 * S, **hits},
         {"name": "lasting", "start_ns": 9 * S, "stop_ns": None, **hits, "first_ns": 10 * S},
     ]
-    results = {"began_ns": 10 * S, "ended_ns": 20 * S, "monitor": {"rule_hits": spans}}
+    results = make_results({"began_ns": 10 * S, "ended_ns": 20 * S, "monitor": {"rule_hits": spans}})
     shown = [(each.name, describe_length(each)) for each in show(results, RunLog([kill]))]
     assert shown == [("rule kill-n1", "to the end"), ("rule timed", "for 3.0 s")]
 
 
 def test_more_than_five_faults_have_totals_by_kind():
     names = ["harmless", "pause", "pause", "pause", "cut", "cut"]
-    results = {"began_ns": S, "ended_ns": 101 * S, "faults": [make_row(n, at, at + 1) for at, n in enumerate(names, 2)]}
+    results = make_results(
+        {"began_ns": S, "ended_ns": 101 * S, "faults": [make_row(n, at, at + 1) for at, n in enumerate(names, 2)]}
+    )
     faults = show(results, RunLog())
     outages = [make_outage(None, *period, "pause") for period in ((10, 1), (20, 4.4), (30, 1.6))]
     outages += [make_outage("n1", 20, 9, "pause"), make_outage("n2", 40, 25, "cut")]
