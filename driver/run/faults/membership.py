@@ -15,6 +15,8 @@ from functools import partial
 from random import Random
 from typing import Any
 
+import msgspec
+
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members
 from raftmon.adapters.hooks import hooks
@@ -280,7 +282,7 @@ class MemberChanges:
         )
         self._roles[change.node] = change.role
         time_ns = note_act(max(requests_ns, default=None))  # the earlier ones had no effect
-        self._target.log.record(replace(change, time_ns=time_ns))
+        self._target.log.record(msgspec.structs.replace(change, time_ns=time_ns))
 
 
 def _retry(ask: Callable[[], Any], limit_s: float, why: str, happened: Callable[[], bool] = lambda: False) -> Any:
