@@ -4,7 +4,6 @@ import os
 import signal
 import subprocess
 import sys
-from multiprocessing.connection import Connection
 
 import psutil
 import pytest
@@ -14,6 +13,7 @@ from raftmon.driver.checkers.linearizability.linearizable import Linearizable
 from raftmon.driver.checkers.linearizability.models import Counter
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.histories.history import History
+from raftmon.setup.process.forked_call import ForkedCall
 from tests.driver.checkers.making import history, op
 
 
@@ -131,7 +131,7 @@ def test_a_search_that_runs_out_of_time_still_tells_the_longest_beginning():
 
 def test_a_checker_is_stopped_within_a_twentieth_of_its_limit(monkeypatch):
     waits_s = []
-    monkeypatch.setattr(Connection, "poll", lambda _reader, timeout_s: waits_s.append(timeout_s))
+    monkeypatch.setattr(ForkedCall, "is_done", lambda _call, timeout_s: waits_s.append(timeout_s))
 
     result = check_safely(Does(lambda _: signal.pause()), History([]), timeout_s=100)
 
