@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import dataclasses
+import importlib
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -11,7 +13,8 @@ from pathlib import Path
 import msgspec
 
 from raftmon.adapters.registry import with_servers
-from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, LoadedScenario
+from raftmon.driver.scenarios.execution import ScenarioExecution
+from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, LoadedScenario, load_scenario, scenarios
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentFindings, ExperimentSettings
 from raftmon.driver.storage.results import ScenarioRow
 from raftmon.driver.trials.matrix import Cell
@@ -48,6 +51,8 @@ class Attempt(Trial):
     request: AttemptRequest
     system: str
     needs_disks: bool
+    play: Callable[[AttemptRequest], AttemptResult]
+    """Makes the attempt inside its sandbox."""
 
     def execute(self, store: Path, launcher: Launcher) -> RunRow:
         """Install what the attempt needs, because its sandbox has no network, and make the attempt."""
@@ -57,7 +62,7 @@ class Attempt(Trial):
 
         request = dataclasses.replace(self.request, store=str(store), began_s=time.time())
         try:
-            result = self._play(request, launcher)
+            result = self._play_with_all_servers(request, launcher)
         except TookTooLong as error:
             return RunRow(verdict=AttemptOutcome.NOT_SET_UP.value, sentence=str(error), seconds=self.time_limit_s)
         return summarize_attempt(msgspec.convert(result, ScenarioRow), request.peers, result.get("experiment"))
@@ -73,10 +78,8 @@ class Attempt(Trial):
         is_users_error = read_attempt(row).mistake or row.exit_status == EXIT_USAGE
         return row.verdict == AttemptOutcome.NOT_SET_UP and not is_users_error
 
-    def _play(self, request: AttemptRequest, launcher: Launcher) -> AttemptResult:
-        from raftmon.driver.scenarios.worker import handle_request, preload_modules  # slow to import
-
-        play = partial(launcher.call_in_sandbox, partial(handle_request, request), self.time_limit_s, preload_modules)
+    def _play_with_all_servers(self, request: AttemptRequest, launcher: Launcher) -> AttemptResult:
+        play = partial(launcher.call_in_sandbox, partial(self.play, request), self.time_limit_s, _preload_modules)
         result = play()
         # The steps may need further servers. Install each that the attempt misses, and start over.
         for _ in range(_MOST_SERVERS):
@@ -112,7 +115,6 @@ def plan_attempt(
         start_timeout_s=scenario.start_timeout_s,
         call=call,
         began_s=0.0,
-        experiment=experiment,
         peers=loaded.peers,
     )
     return Attempt(
@@ -122,7 +124,19 @@ def plan_attempt(
         request=request,
         system=scenario.system,
         needs_disks=scenario.disks,
+        play=_play_scenario,
     )
+
+
+def _play_scenario(request: AttemptRequest) -> AttemptResult:
+    return ScenarioExecution(load_scenario(request.where), request).run()
+
+
+def _preload_modules() -> None:
+    """Import what every attempt needs, and would otherwise import anew."""
+    for module in ("structlog", "raftmon.setup.network.namespaces"):
+        importlib.import_module(module)
+    scenarios()
 
 
 def make_cell(scenario: str, version: str, side: str, seed: str) -> Cell:

@@ -31,7 +31,6 @@ class AttemptRequest:
     start_timeout_s: float
     call: str  # identifies the call of the command, so that it can be resumed
     began_s: float  # UNIX time
-    experiment: ExperimentSettings | None = None
     peers: Peers = DEFAULT_PEERS
 
 

@@ -7,6 +7,7 @@ import dataclasses
 import hashlib
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import product
 from pathlib import Path
 
@@ -15,7 +16,7 @@ import msgspec
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import counted
 from raftmon.driver.scenarios.attempt import Attempt, plan_attempt, read_attempt
-from raftmon.driver.scenarios.experiments.program import ExperimentProgram
+from raftmon.driver.scenarios.experiments.program import ExperimentExecution, ExperimentProgram
 from raftmon.driver.scenarios.experiments.published import (
     Contender,
     Experiment,
@@ -24,7 +25,7 @@ from raftmon.driver.scenarios.experiments.published import (
     why_not,
 )
 from raftmon.driver.scenarios.experiments.tables import read_csv, write_csv
-from raftmon.driver.scenarios.records import ExperimentSettings
+from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentSettings
 from raftmon.driver.storage.output_kinds import has_content
 from raftmon.driver.trials.ledger import Entry, Ledger, open_ledger
 from raftmon.driver.trials.matrix import Cell
@@ -146,7 +147,12 @@ def _plan_attempts(config: CampaignConfig) -> Iterator[Attempt]:
             settings = ExperimentSettings(system.system, system.server, config.cut_s, config.after_s)
             scenario = ExperimentProgram(experiment, settings).to_scenario(config.start_timeout_s)
             attempt = plan_attempt(scenario, system.label, config.seed + round_number, experiment=settings)
-            yield dataclasses.replace(attempt, cell=_make_cell(experiment.name, system.label, round_number))
+            cell = _make_cell(experiment.name, system.label, round_number)
+            yield dataclasses.replace(attempt, cell=cell, play=partial(_play_experiment, settings))
+
+
+def _play_experiment(settings: ExperimentSettings, request: AttemptRequest) -> AttemptResult:
+    return ExperimentExecution(settings, request).run()
 
 
 def _stop_in_time(attempts: Iterable[Attempt], stop_after_s: float | None) -> Iterator[Attempt]:
