@@ -1,5 +1,6 @@
 """The table of bugs and entrances: each entrance that provokes a bug reports it, and a correct server passes them all.
 
+The runs that they store have the same checks, with the same verdicts.
 The entrances are ``raftmon run``, a shipped script, a user's plain test and a scenario. This file knows only their
 command lines, so it can test any installation of raftmon. In the root of this checkout:
 
@@ -7,6 +8,7 @@ command lines, so it can test any installation of raftmon. In the root of this c
 """
 
 import ctypes.util
+import json
 import os
 import re
 import shutil
@@ -112,6 +114,7 @@ QUICK = {
 }
 """The cells that CI runs. The others belong to ``make test-long``."""
 
+CAS = """cas = 'POST http://{host}:8000/cas {"key": "{key}", "expected": "{expected}", "new": "{value}"}'\n"""
 SCENARIO_FILE = """\
 from raftmon.scenario import Scenario
 
@@ -143,6 +146,8 @@ def make_project(folder, flag, situation):
     description = description.replace("server.py", "faulty.py").replace("{others}", f"{{others}} {flag}")
     if flag == "declares-local-reads":
         description += 'reads = "local"\n'
+    if flag == "has-cas":
+        description += CAS
     (folder / "my-raft.toml").write_text(description)
     scenario = SCENARIO_FILE.format(fault=situation.fault, seconds=WORK_S, disks=situation.needs_disks)
     (folder / "scenario.py").write_text(scenario)
@@ -169,8 +174,9 @@ def enter(folder, flag, situation, entrance):
     command = [sys.executable, "-m", *choose_command(entrance, situation)]
     if "hangs" in flag or flag == "deadlocks":
         command += ["--start-timeout", str(START_TIMEOUT_S)]
+    keeping = {**os.environ, "PYTEST_ADDOPTS": "--raftmon-keep=all"}
     process = subprocess.run(
-        command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
+        command, cwd=folder, env=keeping, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
     )
     print(process.stdout)
     status = {0: 1, 1: 0}.get(process.returncode, process.returncode) if entrance == SCENARIO else process.returncode
@@ -196,3 +202,31 @@ def test_a_correct_server_passes(tmp_path, flag, situation, entrance):
 
     assert status == 0
     assert re.search({RUN: "VALID", SCENARIO: "not shown"}.get(entrance, r"\d+ passed"), output)
+
+
+def check_stored_run(folder):
+    """Return the verdict of ``raftmon check`` on a project's latest run, and that of each check of the cluster."""
+    command = [sys.executable, "-m", "raftmon", "check", "--json"]
+    answer = json.loads(subprocess.run(command, cwd=folder, capture_output=True, check=False).stdout)
+    return answer["valid"], {name: row["valid"] for name, row in answer["checkers"].items() if name != "test"}
+
+
+@pytest.mark.parametrize(
+    ("flag", "verdict", "decisive_check"),
+    [
+        pytest.param("panics", "invalid", "recovery", id="quick-crash"),
+        pytest.param("has-cas", "valid", "register", id="long-healthy"),
+        pytest.param("correct", "valid", "register", id="long-missing-cas"),
+        pytest.param("declares-local-reads", "valid", "local-reads", id="long-local-reads"),
+    ],
+)
+def test_all_entrances_have_equal_checks_and_verdicts(tmp_path, flag, verdict, decisive_check):
+    statuses, stored = {}, {}
+    for entrance in ENTRANCES:
+        statuses[entrance], _ = enter(tmp_path / entrance, flag, SITUATIONS["load"], entrance)
+        stored[entrance] = check_stored_run(tmp_path / entrance)
+
+    _, checks = stored[RUN]
+    assert checks[decisive_check] == verdict
+    assert stored == dict.fromkeys(ENTRANCES, (verdict, checks))
+    assert statuses == dict.fromkeys(ENTRANCES, 0 if verdict == "valid" else 1)

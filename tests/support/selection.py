@@ -73,6 +73,7 @@ LONG = (
     # CI tries some cells of the table of bugs and entrances.
     "tests/entrances/test_table.py::test_a_bug_is_reported[long-",
     "tests/entrances/test_table.py::test_a_correct_server_passes[long-",
+    "tests/entrances/test_table.py::test_all_entrances_have_equal_checks_and_verdicts[long-",
     # CI installs and runs raftmon without root in `make test-as-user`.
     "tests/setup/test_unprivileged.py",
 )

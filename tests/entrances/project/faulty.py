@@ -38,6 +38,7 @@ def hang():
 class FaultyRaft(server.Raft):
     def __init__(self, address, peers):
         self.commands = 0
+        self.swapped_indexes = set()
         super().__init__(address, peers)
 
     def request_vote(self, request):
@@ -56,11 +57,25 @@ class FaultyRaft(server.Raft):
         for entry in self.log[self.commit_index + 1 : index + 1]:
             # The probes of the start do not count, however many a slow machine needs.
             self.commands += bool(entry["command"]) and not entry["command"]["key"].startswith("raftmon")
-        super().commit(index)
+            super().commit(self.commit_index + 1)
+            self.apply_cas(entry["command"] or {})
         if self.commands > LOAD_COMMANDS:
             IS_LOADED.set()
             if IS_THIRD and not IS_RESTART:
                 self.fail_under_load()
+
+    def apply_cas(self, command):
+        if "expected" in command and self.store.get(command["key"]) == command["expected"]:
+            self.store[command["key"]] = command["new"]
+            self.swapped_indexes.add(self.commit_index)
+
+    def execute_cas(self, command):
+        """The example has no cas. Only the file of the flag has-cas tells raftmon about this one."""
+        index = self.last_index + 1
+        status, reply = super().execute(command)
+        if status not in (200, 404):
+            return status, reply
+        return (200, {}) if index in self.swapped_indexes else (409, {})
 
     def fail_under_load(self):
         if FLAG == "panics":
@@ -73,6 +88,8 @@ class FaultyRaft(server.Raft):
             hang()
 
     def execute(self, command):
+        if "expected" in command:
+            return self.execute_cas(command)
         is_read = "value" not in command
         is_struck = IS_LOADED.is_set() and not command["key"].startswith("raftmon")
         if is_read and FLAG in ("reads-locally", "declares-local-reads"):
