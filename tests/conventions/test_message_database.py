@@ -20,7 +20,7 @@ MAY_CONNECT = {
     "driver/serve/query.py": "a campaign's ledger",
     "driver/storage/index.py": "the index of runs",
     "driver/storage/shared_copy.py": "a scratch copy",
-    "driver/trials/sweep.py": "a campaign's ledger",
+    "driver/trials/ledger.py": "a command's ledger",
     "setup/util/format_versions.py": "a backup of an index or a ledger",
 }
 
