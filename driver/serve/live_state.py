@@ -107,12 +107,11 @@ def read_story(recording: Recording) -> bytes:
     folder = recording.folder
     live = folder.is_live
     state: dict[str, Any] = {"live": live}
-    counters = None
     if live:
         with contextlib.suppress(RaftmonError, OSError), connect(folder) as client:
             state |= {"rules": client.rules(), "stats": client.stats(), "held": client.held()}
-            counters = parse_counters(state["stats"] | client.windows())
-    state["story"] = build_story(recording, counters, live=live)
+            recording = Recording.so_far(folder, recording.facts, parse_counters(state["stats"] | client.windows()))
+    state["story"] = build_story(recording, live=live)
     return orjson.dumps(state, default=str, option=orjson.OPT_NON_STR_KEYS)
 
 

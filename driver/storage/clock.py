@@ -8,9 +8,11 @@ the run's clock when it opens them. A capture has no run, and keeps UTC.
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftmon.driver.storage.run_folder import json_lines
+from raftmon.setup.errors import InputError
 from raftmon.setup.util.events import WorkloadBegan
 
 if TYPE_CHECKING:
@@ -28,8 +30,9 @@ def find_began_ns(recording: Recording) -> int | None:
     """Return when the clients began, or when an attached monitor did. None if neither has."""
     if recording.is_attached and recording.monitor_config.monotonic_ns:
         return recording.monitor_config.monotonic_ns
-    if (recorded_ns := recording.results.began_ns) is not None:
-        return recorded_ns
+    with contextlib.suppress(InputError):  # the verdict reports damaged facts
+        if recording.facts.began_ns is not None:
+            return recording.facts.began_ns
     if starts := recording.log.select(WorkloadBegan):
         return starts[0].begin_ns
 

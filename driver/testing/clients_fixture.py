@@ -146,7 +146,7 @@ class TestHistory:
         if not len(complete_facts(inner.folder, facts)):
             raise NotSetUp("no recorded operation shows whether the cluster served: use clients.working")
 
-        return list(read_incidents(Recording(inner.folder), facts, inner.read_counters(), least_ms))
+        return list(read_incidents(Recording.so_far(inner.folder, facts, inner.read_counters()), least_ms))
 
     def check(self, workload_name: str = "register") -> list[Result]:
         """Return every checker's result for the history so far. It is *unknown* if the final data were not read.

@@ -47,7 +47,7 @@ def measure_course(recording: Recording) -> Course | None:
     def to_seconds(time_ns: int | None) -> float:
         return round(((ended_ns if time_ns is None else time_ns) - began_ns) / 1e9, 3)
 
-    account = read_account(recording, results)
+    account = read_account(recording)
     faults = []
     for fault in account.faults:
         if fault.has_acted and not fault.is_setup:

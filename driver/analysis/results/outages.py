@@ -19,7 +19,6 @@ from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind, order_i
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import OutageRow, Results, RunFacts
 from raftmon.monitor.recorder.leader_board import caught_up
-from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError
 
 _WITHOUT_REASON = (PhaseKind.CLIENT_TIMEOUT, PhaseKind.CLIENTS_IDLE, PhaseKind.UNEXPLAINED)
@@ -43,7 +42,7 @@ def recall_incidents(recording: Recording, results: Results) -> list[Incident]:
         return list(map(_read_outage, results.outages))
 
     with contextlib.suppress(InputError), DamageGuard("the incidents"):  # the verdict reports a damaged history
-        return list(read_incidents(recording, results))
+        return list(read_incidents(recording))
     return []
 
 
@@ -53,21 +52,14 @@ def _read_outage(row: OutageRow) -> Incident:
     return Incident(None, *period, row.at_least, phases=(phase,))
 
 
-def read_incidents(
-    recording: Recording, results: RunFacts, counters: Counters | None = None, least_ms: float = OUTAGE_MS
-) -> Sequence[Incident]:
-    """Return the incidents of a run, the cluster's first. Raises InputError if its history cannot be read.
-
-    For a run that goes on, give its ``began_ns`` and ``faults`` so far as ``results``, and as ``counters`` its
-    monitor's, with their windows.
-    """
+def read_incidents(recording: Recording, least_ms: float = OUTAGE_MS) -> Sequence[Incident]:
+    """Return the incidents of a run, the cluster's first. Raises InputError if its history cannot be read."""
     folder = recording.folder
     has_history = folder.history.exists() and folder.history.stat().st_size
     history = recording.history if has_history else History(())
-    if counters is not None:
+    if recording.is_live:
         caught_up(folder.path)
-    account = read_account(recording, results, counters)
-    return add_outages(account, recording, history, results, least_ms).incidents
+    return add_outages(read_account(recording), recording, history, recording.facts, least_ms).incidents
 
 
 def add_outages(

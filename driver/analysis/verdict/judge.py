@@ -86,7 +86,7 @@ def _divide_verdict(results: Sequence[Result]) -> dict[str, Valid]:
 def _measure(recording: Recording) -> Results:
     """Return a run's facts with all that is measured, and changes no verdict."""
     facts, history, counters = recording.facts, recording.history, recording.counters
-    account = read_account(recording, facts)
+    account = read_account(recording)
     facts = structs.replace(facts, faults=with_terms(facts.faults, account.raft, facts.ended_ns, account.faults))
     timed_rules = list_rule_windows(counters, facts.began_ns, facts.ended_ns)
 

@@ -145,7 +145,7 @@ def observe_run(recording: Recording) -> Observation:
     if not any(fault.did for fault in results.faults):
         return Observation(warnings=[*results.warnings, "no fault was injected, so this run is not compared"])
 
-    account = read_account(recording, results)
+    account = read_account(recording)
     failovers_ms = list_failovers_ms(account, began_ns, results.ended_ns)
     is_unfinished = math.inf in (failovers_ms or ())
     new_leaders = [leader for leader in account.raft.leaders if began_ns <= leader.latest_ns <= results.ended_ns]

@@ -18,7 +18,6 @@ from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.setup.util.events import NodeDied, NodeKilled, NodeStarted, RunStarted, SendersCut, SendersJoined, Status
 from raftmon.setup.util.run_log import RunLog
 from tests.monitor.raft.wire import message
-from tests.support.results import make_results
 
 MS = 1_000_000
 WAITED = 7
@@ -201,7 +200,7 @@ def test_a_term_may_have_begun_before_its_request_for_votes_was_seen(read, term,
 
 def test_a_run_without_packets_has_an_account_and_no_capture(read, tmp_path):
     read(*elect_n2())
-    account = reading.read_account(Recording.open(tmp_path), make_results({"began_ns": 0}))
+    account = reading.read_account(Recording.open(tmp_path))
     assert ([each.node for each in account.raft.leaders], account.capture) == (["n1", "n2"], None)
 
 

@@ -20,7 +20,6 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.events import ClientsStalled, NodeStarted, NodeStopped, RuleSignalled
 from raftmon.setup.util.run_log import RunLog
 from tests.support.faults import list_faults
-from tests.support.results import make_results
 
 MS = 1_000_000
 FACTS = RunFacts(began_ns=0, ended_ns=9000 * MS)
@@ -163,7 +162,7 @@ def test_an_outage_belongs_to_the_node_that_was_asked(tmp_path):
             print(json.dumps(event | {"type": "invoke", "time_ns": each.call_ns, "node": each.node}), file=file)
             served = {"served_by": "n1"} if each.ok else {}
             print(json.dumps(event | served | {"type": each.outcome.value, "time_ns": each.call_ns + 1}), file=file)
-    (incident,) = outages.read_incidents(Recording.open(tmp_path), make_results({"began_ns": 0}))
+    (incident,) = outages.read_incidents(Recording.open(tmp_path))
     assert (incident.node, incident.start_s, incident.end_s) == ("n2", 1.1, 2.0)
 
 
