@@ -10,6 +10,7 @@ from raftmon.driver.run.cluster.disk_space import describe_shortage
 from raftmon.driver.run.interruption import find_terminal, tell
 from raftmon.driver.run.plan import RunPlan
 from raftmon.driver.run.run import Run
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, RunFacts
@@ -33,7 +34,8 @@ class Rescue:
     def save_unformed(self, error: NotFormed, plan: RunPlan) -> Results:
         """Save and return the results of a run whose cluster never formed."""
         self._folder.withdraw()
-        results = Results(**self._get_facts().list_facts(), config=plan.config.to_json(), error=str(error))
+        settings = StoredSettings(**plan.config.to_json())
+        results = Results(**self._get_facts().list_facts(), settings=settings, error=str(error))
         save_results(self._folder, results)
         self._folder.hand_over()
         return results

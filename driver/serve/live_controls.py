@@ -79,7 +79,7 @@ def control(recording: Recording, request: Any) -> str:
 
 
 def _request_finish(folder: RunFolder) -> str:
-    if folder.config.get("programs"):
+    if Recording(folder).settings.programs:
         raise InputError("a run with --client ends with its programs: end them, or press Ctrl-C")
     try:
         (folder.path / FINISH).touch()

@@ -10,7 +10,7 @@ import itertools
 import sqlite3
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
@@ -22,9 +22,10 @@ from raftmon.driver.analysis.account.record import Role
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.serve.live_rules import LiveRule, read_rules
+from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording, list_faults
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.stored_counters import Counters, RuleOwner, parse_counters
 from raftmon.setup.errors import RaftmonError
@@ -119,7 +120,7 @@ def read_cluster(recording: Recording) -> bytes:
     """Return JSON with the present state: the run's stage, its nodes, links, rules and faults."""
     folder = recording.folder
     present = _read_present(recording)
-    plan = folder.read(CONFIG)
+    config = recording.config
     log = recording.log
     stage = find_stage(recording)
     stats = Counters()
@@ -136,23 +137,23 @@ def read_cluster(recording: Recording) -> bytes:
     active = [rule for rule in rules if rule.is_active and not stats.paused]
     group = max(present, key=lambda node: (node.is_in_busiest_group, node.commit)).group if present else ""
     decoded = {node.name: node for node in present if node.group == group}
-    names = list(dict.fromkeys([*(plan.get("nodes") or ()), *(each.node for each in log.select(NodeStarted))]))
-    names = [name for name in names if name not in plan.get("client_hosts", ())] or list(decoded)
+    names = list(dict.fromkeys([*config.nodes, *(each.node for each in log.select(NodeStarted))]))
+    names = [name for name in names if name not in config.client_hosts] or list(decoded)
     nodes = [_view_node(name, decoded.get(name), log) for name in names]
     with contextlib.suppress(RaftmonError, sqlite3.Error):
         _add_absences(nodes, recording, list_faults([], log, stats), is_decoded=bool(decoded))
     cluster = {
         "stage": stage,
         "at_s": at_s,
-        "duration_s": folder.config.get("duration_s"),
-        "can_finish": stage is RunStage.WORKING and not folder.config.get("programs"),
+        "duration_s": config.settings.duration_s or None,
+        "can_finish": stage is RunStage.WORKING and not config.settings.programs,
         "has_monitor": bool(stats),
         "are_rules_paused": bool(stats.paused),
         "note": _describe_sight(present, group, stats) if stage is RunStage.WORKING else "",
         "nodes": nodes,
         "links": [_view_link(Link(*ends), active, stats, log) for ends in itertools.permutations(names, 2)],
         "rules": list(_list_user_rules(rules, active, held, stats)),
-        "faults": list(_list_faults(plan, log, at_s)) if stage is RunStage.WORKING else [],
+        "faults": list(_list_faults(config, log, at_s)) if stage is RunStage.WORKING else [],
     }
     return orjson.dumps(cluster)
 
@@ -255,12 +256,12 @@ def _list_user_rules(
         yield {"name": name, "text": f"waits for {event}", "is_active": False, "hits": 0, "held": 0}
 
 
-def _list_faults(plan: Mapping[str, Any], log: RunLog, at_s: float) -> Iterator[dict[str, Any]]:
+def _list_faults(config: Config, log: RunLog, at_s: float) -> Iterator[dict[str, Any]]:
     """Yield the faults that are in force, and the next ones of the plan."""
     for fault in log.faults:
         if fault.stop_ns is None:
             yield {"name": fault.started.fault, "text": fault.started.sentence, "is_active": True}
 
-    planned = sorted((each["start_s"], each["name"]) for each in plan.get("faults", ()) if each["start_s"] > at_s)
+    planned = sorted((fault.start_s, fault.name) for fault in config.faults if fault.start_s > at_s)
     for start_s, name in planned[:_MOST_PLANNED]:
         yield {"name": name, "text": f"begins in {start_s - at_s:.0f} s", "is_active": False}

@@ -18,6 +18,7 @@ from typing import Any
 from msgspec import Struct, field
 
 from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.valid import Valid
@@ -280,7 +281,7 @@ class Results(RunFacts, kw_only=True):
     monitor: Counters = field(default_factory=Counters)
 
     # What made the run.
-    config: dict[str, Any] = {}
+    settings: StoredSettings = field(name="config", default_factory=StoredSettings)
     test: TestRow | None = None
     scenario: ScenarioRow | None = None
     experiment: dict[str, Any] | None = None  # the figures of ``raftmon compare --scenarios``

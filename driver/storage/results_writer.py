@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.run_folder import FACTS, FACTS_FORMAT, RESULTS, RunFolder
@@ -48,6 +49,8 @@ def save_facts(folder: RunFolder, facts: RunFacts) -> None:
 def format_results(results: Results) -> dict[str, Any]:
     """Return the content of ``results.json`` as plain values, with the fields that follow from the others."""
     content = {"valid": results.valid.value, "sentences": results.sentences, **_format_facts(results)}
+    if results.settings == StoredSettings():
+        content["config"] = {}
     if not results.monitor:
         content["monitor"] = None
     if results.incidents is not None:

@@ -319,12 +319,6 @@ class RunFolder:
         value = self.load(name)
         return value if isinstance(value, dict) else {}
 
-    @property
-    def config(self) -> dict[str, Any]:
-        """The recorded configuration of the run (``RunConfig.to_json``), empty if there is none."""
-        config = self.read(CONFIG).get("config")
-        return config if isinstance(config, dict) else {}
-
     def remove(self) -> None:
         """Delete the folder, and its parent if that is empty then. ``latest`` refers to the newest remaining run."""
         shutil.rmtree(self.path, onerror=_ignore_missing)  # processes that are still ending may remove their own files

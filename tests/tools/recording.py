@@ -21,7 +21,7 @@ def main() -> None:
         run = find_run(None, folder / "store")
         (run.path / "report.html").unlink()  # the demo writes it
 
-        cache = run.config["server"].partition("/servers/")[0]
+        cache = run.read("config.json")["config"]["server"].partition("/servers/")[0]
         for file in run.path.rglob("*"):
             if file.suffix in _TEXTS:  # they must not have this machine's paths
                 file.write_text(file.read_text().replace(cache, "/cache").replace(str(folder), ""))

@@ -15,10 +15,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import orjson
 
 from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS
 from raftmon.driver.histories.history import NEVER, OUTCOMES
+from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.output_kinds import has_content
 from raftmon.driver.storage.recording import Recording
@@ -49,7 +51,7 @@ class RunRows:
     recording: Recording
 
     def __post_init__(self) -> None:
-        if not self.recording.folder.read(CONFIG):
+        if self.recording.config == Config():
             raise InputError(f"{self.recording.folder.path} has no {CONFIG} that can be read: name a run's folder")
 
     def operations(self) -> Iterator[tuple[Any, ...]]:
@@ -226,7 +228,7 @@ class LoadedRun:
     @property
     def config(self) -> dict[str, Any]:
         """The run's configuration."""
-        return self.rows.recording.folder.config
+        return msgspec.json.decode(msgspec.json.encode(self.rows.recording.settings), type=dict[str, Any])
 
     @property
     def verdict(self) -> str:

@@ -40,7 +40,7 @@ def measure_course(recording: Recording) -> Course | None:
     """Return the course of a finished run, or None if no clients worked. Raises InputError for a damaged history."""
     results = recording.results
     began_ns = results.began_ns
-    ended_ns = work_ended_ns(results.config, results)
+    ended_ns = work_ended_ns(results.settings, results)
     if began_ns is None or ended_ns is None or ended_ns <= began_ns or not len(recording.history):
         return None
 

@@ -7,10 +7,8 @@ import re
 import shutil
 from pathlib import Path
 
-import msgspec
-
 from raftmon.driver.analysis.report.report import write_report
-from raftmon.driver.storage.config import Config, StoredSettings, save_config
+from raftmon.driver.storage.config import Config, save_config
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results
 from raftmon.driver.storage.results_writer import save_results
@@ -30,16 +28,15 @@ def store_recording(recording: RunFolder, results: Results, store: Path) -> RunF
     The recording's folder belongs to the user: no file in it is replaced, and ``raftmon clean`` never removes it.
     Raises RaftmonError or OSError if a folder cannot be written.
     """
-    system = re.sub(r"[^\w-]+", "-", results.config["system"] or "cluster")
+    system = re.sub(r"[^\w-]+", "-", results.settings.system or "cluster")
     run = RunFolder.create(store, f"attached-{system}")
     for name in _FILES:
         if (recording.path / name).exists():
             _link_or_copy(recording.path / name, run.path / name)
 
     monitor = Recording(recording).monitor_config
-    given = {name: value for name, value in results.config.items() if value is not None}
     config = Config(
-        settings=msgspec.convert(given, StoredSettings),
+        settings=results.settings,
         nodes={host.name: (host.address, host.presented or host.address) for host in monitor.hosts},
         monotonic_ns=monitor.monotonic_ns,
         wall_ns=monitor.wall_ns,

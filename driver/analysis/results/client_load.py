@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.results import Results
 from raftmon.setup.util.run_log import RunLog
 
@@ -28,31 +26,31 @@ def describe_stalls(log: RunLog, began_ns: int | None) -> list[str]:
     return [f"{text} (use fewer clients, a lower rate or a less busy machine)"]
 
 
-def describe_unsent(counts: FleetStats, config: Mapping[str, Any], *, is_disturbed: bool) -> list[str]:
+def describe_unsent(counts: FleetStats, settings: StoredSettings, *, is_disturbed: bool) -> list[str]:
     """Return a warning if the clients missed the run's rate."""
     unsent = counts.unsent
     planned = unsent + counts.ok + counts.fail + counts.info + counts.open
-    if not config.get("rate") or unsent <= _TOLERATED_SHARE * planned:
+    if not settings.rate or unsent <= _TOLERATED_SHARE * planned:
         return []
 
-    about = "about " if config.get("arrival") == "poisson" else ""
+    about = "about " if settings.arrival == "poisson" else ""
     text = f"only {planned - unsent:,} of {about}{planned:,} planned operations were sent"
     if is_disturbed:
         return [f"{text}, and raftmon itself was too slow: lower --rate"]
-    option = "--threads" if str(config.get("name")).startswith("reckon-") else "--clients"
+    option = "--threads" if (settings.name or "").startswith("reckon-") else "--clients"
     return [f"{text}, because their clients were busy: raise {option}, or lower --rate"]
 
 
 def select_warnings(results: Results) -> list[str]:
     """Return the warnings to show. That of a missed rate is left out if the clients missed it during incidents."""
-    warnings, config = results.warnings, results.config
-    if not warnings or not config.get("rate"):
+    warnings, settings = results.warnings, results.settings
+    if not warnings or not settings.rate:
         return warnings
 
     counts = results.clients
-    used_nodes = min(config.get("nodes", 1), config.get("clients", 1))
+    used_nodes = min(settings.nodes, settings.clients) or 1
     waited_s = sum(each.ms / 1000 / (used_nodes if each.node else 1) for each in results.incidents or ())
-    if counts.unsent > waited_s * config["rate"]:
+    if counts.unsent > waited_s * settings.rate:
         return warnings
-    explained = describe_unsent(counts, config, is_disturbed=bool(results.disturbed))
+    explained = describe_unsent(counts, settings, is_disturbed=bool(results.disturbed))
     return [each for each in warnings if each not in explained]

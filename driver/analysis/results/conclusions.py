@@ -134,7 +134,7 @@ def _shorten_repeated_causes(conclusions: Iterable[Conclusion]) -> Iterator[Conc
 
 def name_protocol(results: Results) -> str:
     """Return the label of the lines about the messages between a run's nodes."""
-    system = SYSTEMS.get(str(results.config.get("system")))
+    system = SYSTEMS.get(results.settings.system)
     return _RAFT if system is None else system.protocol
 
 
@@ -154,7 +154,7 @@ def _read_checkers(results: Results, run_verdict: Valid) -> Iterator[Conclusion]
     rows = results.checkers
     repeats = find_repeats(rows)
     has_several_on_history = len(rows.keys() - _LABELS.keys()) > 1
-    node_count = results.config.get("nodes", 0)
+    node_count = results.settings.nodes
 
     # The log is compared with the clients after the nodes with each other.
     for name in sorted(rows, key=lambda name: name == Wire.name):

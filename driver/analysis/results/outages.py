@@ -68,7 +68,7 @@ def add_outages(
     """Join the outages in a history with an account. A live run is measured up to its last event."""
     timeout_ns = round(recording.settings.op_timeout_s * 1e9)
     waits = [(each.start_ns, each.stop_ns, each.at_least) for each in facts.connection_waits if each.is_outage]
-    everyone = list(read_requests(history, timeout_ns, work_ended_ns(recording.folder.config, facts), waits))
+    everyone = list(read_requests(history, timeout_ns, work_ended_ns(recording.settings, facts), waits))
     found = [(requests, outage) for requests in everyone for outage in requests.find_outages(account.zero_ns, least_ms)]
     refusals = list(find_refused_writes(everyone[0], account.zero_ns))
     if not found and not refusals:

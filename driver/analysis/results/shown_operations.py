@@ -51,6 +51,6 @@ def describe_clients(results: Results, *, verbose: bool = False) -> Iterator[str
 
     # At a fixed rate, clients that had to wait begin their next operations late. An outage says that already.
     scheduled_ms = results.clients.all_p99_ms or 0
-    has_backlog = results.config.get("rate") and latency_ms and scheduled_ms > latency_ms["p99"] + _BACKLOG_MS
+    has_backlog = results.settings.rate and latency_ms and scheduled_ms > latency_ms["p99"] + _BACKLOG_MS
     if has_backlog and (verbose or not results.incidents):
         yield f"p99 {milliseconds(scheduled_ms)} including the wait to be sent"

@@ -58,7 +58,7 @@ def _find_longest_waits(facts: RunFacts) -> dict[str, float]:
 def _measure_time_without_quorum_ms(recording: Recording) -> float:
     """Return for how long no quorum was running while the clients worked."""
     facts, config = recording.facts, recording.config
-    ended_ns = facts.ended_ns if config.settings.programs else work_ended_ns(recording.folder.config, facts)
+    ended_ns = facts.ended_ns if config.settings.programs else work_ended_ns(config.settings, facts)
     if facts.began_ns is None or ended_ns is None:
         return 0.0
     needs_majority = config.needs_majority is not False

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Any
 
 from raftmon.adapters.declarations import Documented
 from raftmon.adapters.registry import SYSTEMS
@@ -16,6 +15,7 @@ from raftmon.driver.checkers.run_config import read_run_config
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.crashes import KNOWN_CRASH
 from raftmon.driver.storage.results import Explanation, NoteRow
 
@@ -83,11 +83,11 @@ def note_documented(system: str, history: History, explanations: Sequence[Explan
             yield NoteRow(topic=DOCUMENTED, text=f"it is documented behaviour that {titles[name]}: {promised.source}")
 
 
-def note_known_crashes(config: Mapping[str, Any], deaths: Sequence[str]) -> Iterator[NoteRow]:
+def note_known_crashes(settings: StoredSettings, deaths: Sequence[str]) -> Iterator[NoteRow]:
     """Yield a note for each known bug of a run's servers whose message one of the ``deaths`` quotes."""
     if not deaths:
         return
-    versions = versions_of([config.get("server"), *(config.get("servers") or {}).values()])
-    for bug in known_bugs_of(config.get("system", "")):
+    versions = versions_of([settings.server, *settings.servers.values()])
+    for bug in known_bugs_of(settings.system):
         if any(map(bug.excuses_crash, deaths)) and any(map(bug.may_affect, versions)):
             yield NoteRow(topic=KNOWN_CRASH, text=f"the crash looks like {bug.name} ({bug.describe_fix(versions)})")

@@ -95,7 +95,7 @@ def _measure(recording: Recording) -> Results:
         downtime = add_outages(account, recording, history, facts)
     return Results(
         **facts.list_facts(),
-        config=recording.folder.config,
+        settings=recording.settings,
         monitor=counters,
         operations=operation_table(history),
         latency_ms=measure_latency(history),
@@ -122,13 +122,13 @@ def _describe_disturbed_times(recording: Recording) -> list[str]:
 
 def _add_remarks(results: Results, recording: Recording, answers: Answers) -> None:
     """Add the notes and the warnings."""
-    facts, counters, config = recording.facts, recording.counters, results.config
+    facts, counters, settings = recording.facts, recording.counters, recording.settings
     has_final_reads = LAST_READS_NAME not in results.checkers and LAST_READS_NAME not in answers.left_out
-    results.notes += collect_notes(facts, counters, config, has_final_reads=has_final_reads)
+    results.notes += collect_notes(facts, counters, settings, has_final_reads=has_final_reads)
     results.notes += note_documented(recording.settings.system, recording.history, results.explanations)
-    results.notes += note_known_crashes(config, list_crashes(recording, facts.deaths))
+    results.notes += note_known_crashes(settings, list_crashes(recording, facts.deaths))
 
-    results.warnings += describe_unsent(facts.clients, config, is_disturbed=bool(results.disturbed))
+    results.warnings += describe_unsent(facts.clients, settings, is_disturbed=bool(results.disturbed))
     results.warnings += collect_warnings(facts.faults, counters, recording.faults, requires_acts=facts.requires_acts)
     results.warnings += quote_doubt(recording.folder)
     tell_liberties(results, answers.left_out)

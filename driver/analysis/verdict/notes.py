@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
 
 from rich.filesize import decimal
 
@@ -15,6 +14,7 @@ from raftmon.driver.analysis.verdict.invariants import unread_wire
 from raftmon.driver.analysis.verdict.liberties import LeftOut
 from raftmon.driver.checkers.base import TEST_NAME
 from raftmon.driver.quantities import enumerated
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.results import NoteRow, Results, RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.stored_counters import Counters
@@ -25,9 +25,9 @@ _MAX_UNDECODED_SHARE = 0.5
 """If more than this share of the bytes between nodes was not understood, the messages are called incomplete."""
 
 
-def describe_undecoded_traffic(counters: Counters, config: Mapping[str, Any]) -> list[str]:
+def describe_undecoded_traffic(counters: Counters, settings: StoredSettings) -> list[str]:
     """Return messages on traffic that was not decoded."""
-    note = unread_wire(counters, str(config.get("system", "")), config.get("nodes"))
+    note = unread_wire(counters, settings.system, settings.nodes or None)
     notes = [note] if note else []
     decoder_counts = counters.decoded
     messages = int(decoder_counts.get("messages") or 0)
@@ -46,10 +46,10 @@ def quote_doubt(folder: RunFolder) -> list[str]:
 
 
 def collect_notes(
-    facts: RunFacts, monitor: Counters, config: Mapping[str, Any], *, has_final_reads: bool
+    facts: RunFacts, monitor: Counters, settings: StoredSettings, *, has_final_reads: bool
 ) -> Iterator[NoteRow]:
     """Yield the limits of what was checked that change no verdict."""
-    for text in describe_undecoded_traffic(monitor, config):
+    for text in describe_undecoded_traffic(monitor, settings):
         yield NoteRow(topic="Raft", text=text)
     if has_final_reads and (partly := describe_partial_reads(facts.final_reads)):
         yield NoteRow(topic="final reads", text=partly)

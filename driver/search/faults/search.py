@@ -259,7 +259,7 @@ def _save_as_run(trial: FaultTrialResult, config: RunConfig, store: Path) -> Pat
         checkers=checkers,
         faults=trial.faults,
         began_ns=trial.began_ns,
-        config=config.to_json(),
+        settings=StoredSettings(**config.to_json()),
         settled_checks=[check.name for check in list_checks(())],  # all but those of the history
     )
     save_results(folder, results)

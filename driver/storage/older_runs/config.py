@@ -29,10 +29,7 @@ def upgrade_config(content: Mapping[str, Any], folder: RunFolder, read_log: Call
     if not isinstance(stored, dict):
         return config
 
-    settings = dict(stored)
-    if settings.get("attached"):  # it had null for what it lacked, and its rules as it got them
-        settings = {name: value for name, value in stored.items() if value is not None}
-        settings["rules"] = [str(rule) for rule in settings.get("rules", ())]
+    settings = upgrade_settings(stored)
     if "server" not in settings and config.get("server"):  # an experiment
         settings["server"] = config["server"]
     if "peers" not in settings:
@@ -49,6 +46,14 @@ def upgrade_config(content: Mapping[str, Any], folder: RunFolder, read_log: Call
     if is_test and "test" not in config:
         config["test"] = {"title": _read_title(folder) or name.removeprefix("test-")}
     return config | {"config": settings}
+
+
+def upgrade_settings(stored: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a copy of a run's settings. An attached monitor had null for what it lacked, and rules as it got them."""
+    if not stored.get("attached"):
+        return dict(stored)
+    settings = {name: value for name, value in stored.items() if value is not None}
+    return settings | {"rules": [str(rule) for rule in settings.get("rules", ())]}
 
 
 def _infer_peers(release: object, read_log: Callable[[], RunLog]) -> Peers:

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.histories.operation import LAST_READS, Outcome
+from raftmon.driver.storage.older_runs.config import upgrade_settings
 from raftmon.driver.storage.older_runs.counters import upgrade_counters
 from raftmon.driver.storage.older_runs.faults import upgrade_fault_row
 from raftmon.setup.errors import InputError
@@ -55,6 +56,8 @@ def upgrade_results(content: Mapping[str, Any], read_history: Callable[[], Histo
     if isinstance(stored := results.get("checkers"), dict):
         results["checkers"] = {name: _upgrade_checker(name, row) for name, row in stored.items()}
 
+    if isinstance(settings := results.get("config"), dict):
+        results["config"] = upgrade_settings(settings)
     if monitor := results.pop("monitor", None):  # it is null in a run without a monitor
         results["monitor"] = upgrade_counters(monitor) if isinstance(monitor, dict) else monitor
 

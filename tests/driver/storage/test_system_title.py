@@ -117,5 +117,5 @@ def test_a_tests_title_lacks_the_settings_that_steer_its_cluster(tmp_path):
     options = {"system": "etcd", "nodes": 3, "client_hosts": 1, "seed": 1, "rules": (), "store": tmp_path}
     given = {"steered": True, "serializable": True, "server_flags": ["--max-wals=7"]}
     folder = create_run(options | given, "title").folder
-    assert "election_ms" in folder.config["options"]
+    assert "election_ms" in Recording(folder).settings.options
     assert read_system(folder.path).endswith(" (serializable=true, --max-wals=7)")

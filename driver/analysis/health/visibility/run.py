@@ -54,7 +54,7 @@ def read_run(recording: Recording) -> RunRecords:
         log=log,
         injections=[fault for fault in recording.faults if fault.has_acted],
         incidents=incidents if incidents or results.operations else None,
-        is_own_cluster=bool(results.config) and not recording.is_attached,
+        is_own_cluster=bool(results.settings.system) and not recording.is_attached,
         disturbances=results.disturbed,
         monitor_delay_s=max(stall_s, packet_s, wait_s),
         overload=_read_overload(counters),

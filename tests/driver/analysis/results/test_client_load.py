@@ -1,5 +1,6 @@
 from raftmon.driver.analysis.results.client_load import describe_stalls, describe_unsent
 from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.setup.util.events import ClientsStalled, NodePaused, NodeResumed
 from raftmon.setup.util.run_log import RunLog
 
@@ -18,12 +19,14 @@ def test_a_stall_disturbs_the_times_unless_a_fault_has_paused_those_clients():
 
 def test_a_missed_rate_is_stated_with_what_to_change():
     counts = FleetStats(ok=1700, fail=40, info=9, unsent=4251)
-    (busy,) = describe_unsent(counts, {"rate": 1000}, is_disturbed=False)
+    (busy,) = describe_unsent(counts, StoredSettings(rate=1000), is_disturbed=False)
     assert busy.startswith("only 1,749 of 6,000 planned operations were sent")
     assert "raise --clients," in busy
-    (of_reckon,) = describe_unsent(counts, {"rate": 1000, "name": "reckon-etcd-simple-none"}, is_disturbed=False)
+    (of_reckon,) = describe_unsent(
+        counts, StoredSettings(rate=1000, name="reckon-etcd-simple-none"), is_disturbed=False
+    )
     assert "raise --threads," in of_reckon
 
-    (overloaded,) = describe_unsent(counts, {"rate": 1000}, is_disturbed=True)
+    (overloaded,) = describe_unsent(counts, StoredSettings(rate=1000), is_disturbed=True)
     assert "--clients" not in overloaded
-    assert describe_unsent(FleetStats(ok=5990, unsent=10), {"rate": 1000}, is_disturbed=False) == []
+    assert describe_unsent(FleetStats(ok=5990, unsent=10), StoredSettings(rate=1000), is_disturbed=False) == []

@@ -12,6 +12,7 @@ from raftmon.driver.analysis.timeline import _list_cuts
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation, Outcome
 from raftmon.driver.histories.outages import read_requests
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.fault_record import CutPeriod, FaultOwner, FaultRecord
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
 from raftmon.driver.storage.recording import Recording
@@ -46,7 +47,9 @@ def list_outages(history, config, facts, least_ms=500):
     """Return the cluster's outages in a history."""
     waits = [(each.start_ns, each.stop_ns, each.at_least) for each in facts.connection_waits]
     requests = next(
-        read_requests(history, round(config.get("op_timeout_s", 2) * 1e9), work_ended_ns(config, facts), waits)
+        read_requests(
+            history, round(config.get("op_timeout_s", 2) * 1e9), work_ended_ns(StoredSettings(**config), facts), waits
+        )
     )
     return [
         {"start_s": each.start_s, "ms": each.ms, "at_least": each.at_least}

@@ -14,6 +14,7 @@ from raftmon.driver.analysis.results.client_load import describe_unsent
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.verdict.notes import describe_undecoded_traffic
 from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.rule_faults import list_rule_windows
 from raftmon.monitor.fidelity import disturbances
 from tests.driver.analysis.results.test_conclusions import HEALTHY, measure
@@ -171,7 +172,7 @@ def test_many_faults_are_totals_that_fit_80_columns():
 @pytest.mark.parametrize(("unsent", "is_shown"), [(9, False), (40, True)])
 def test_a_missed_rate_has_no_warning_if_an_incident_explains_it(unsent, is_shown):
     counts, config = {"ok": 60 - unsent, "unsent": unsent}, {"rate": 10, "nodes": 3, "clients": 5}
-    warnings = describe_unsent(FleetStats(**counts), config, is_disturbed=False)
+    warnings = describe_unsent(FleetStats(**counts), StoredSettings(**config), is_disturbed=False)
     results = {**VALID, "clients": counts, "config": config, "warnings": warnings}
     assert "raise --clients" in shown(results, width=200)
     text = shown({**results, "incidents": [tell("n3", 0.2, 6.0, "rule black_hole")]}, width=200)
@@ -274,14 +275,14 @@ def counters(size=436_000, **messages):
     ],
 )
 def test_silence_on_the_wire_is_said(found, system, words):
-    (said,) = describe_undecoded_traffic(make_counters(found), {"system": system})
+    (said,) = describe_undecoded_traffic(make_counters(found), StoredSettings(system=system))
     assert words in said
 
 
 def test_nothing_is_said_where_all_was_read_or_nothing_passed():
-    assert describe_undecoded_traffic(make_counters(counters(messages=900)), {"system": "etcd"}) == []
-    assert describe_undecoded_traffic(make_counters(counters(size=0)), {"system": "x.py"}) == []
-    assert describe_undecoded_traffic(make_counters(), {"system": "etcd"}) == []
+    assert describe_undecoded_traffic(make_counters(counters(messages=900)), StoredSettings(system="etcd")) == []
+    assert describe_undecoded_traffic(make_counters(counters(size=0)), StoredSettings(system="x.py")) == []
+    assert describe_undecoded_traffic(make_counters(), StoredSettings(system="etcd")) == []
 
 
 def test_a_rule_of_a_part_of_the_run_is_told_once_and_among_the_faults():

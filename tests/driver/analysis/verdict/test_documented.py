@@ -46,8 +46,8 @@ def test_a_known_bug_is_documented_if_the_promise_names_it(bug, is_documented):
     [("1.3.1", "BUG: revision 4 not locked", True), ("1.3.1", "out of memory", False), ("1.0", "4 not locked", False)],
 )
 def test_a_crash_is_named_by_its_message_and_version(version, message, is_known):
-    config = {"system": "antietcd", "server": f"antietcd@{version}"}
-    assert any("antietcd-locks" in note.text for note in note_known_crashes(config, [message])) == is_known
+    settings = StoredSettings(system="antietcd", server=f"antietcd@{version}")
+    assert any("antietcd-locks" in note.text for note in note_known_crashes(settings, [message])) == is_known
 
 
 @pytest.mark.parametrize(
