@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
 import numpy as np
@@ -34,6 +33,7 @@ from raftmon.driver.histories.operation import LAST_READS, NEVER
 from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.fidelity import Disturbance, Spoils, count_unrecorded, find_disturbances
+from raftmon.monitor.stored_counters import Counters
 
 EMPTY = "the store is empty at the start"
 UNIQUE = "written values are unique"
@@ -122,8 +122,9 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
     if history.meta.folder is not None and config.settings.workload == "register" and not config.settings.programs:
         yield from _check_register_workload(history)
     if history.meta.folder is not None:
-        yield from _check_one_cluster(history.meta.folder, config)
-        yield from _check_fidelity(history, history.meta.folder)
+        recording = Recording.open(history.meta.folder)
+        yield from _check_one_cluster(recording, config)
+        yield from _check_fidelity(history, recording.counters)
 
 
 def _explain_empty_history(history: History) -> BrokenAssumption:
@@ -194,43 +195,42 @@ def _check_empty_start(columns: Columns, seen: Observations) -> Iterator[BrokenA
             return
 
 
-def _check_one_cluster(folder: Path, config: Config) -> Iterator[BrokenAssumption]:
+def _check_one_cluster(recording: Recording, config: Config) -> Iterator[BrokenAssumption]:
     """Yield a broken assumption if the nodes never exchanged packets, unless the system needs no communication."""
     nodes = config.nodes
     if len(nodes) < 2 or config.peers_talk is False:
         return
 
-    counters = Recording.open(folder).counters
+    counters = recording.counters
     if not counters.links:
         return  # there was no monitor between the nodes
 
     if count_unrecorded(counters):
         return  # their data may be among the missing packets, which are reported
 
-    groups = apart(list(nodes), counters.links, folder / "packets.pcapng")
+    groups = apart(list(nodes), counters.links, recording.folder.packets)
     if len(groups) > 1:
         yield BrokenAssumption(ONE_CLUSTER, apart_sentence(groups), APART_ADVICE)
 
 
-def _check_fidelity(history: History, folder: Path) -> Iterator[BrokenAssumption]:
+def _check_fidelity(history: History, counters: Counters) -> Iterator[BrokenAssumption]:
     """Yield what made the recording incomplete, according to monitor.json. Slowness alone does not."""
-    disturbances = disturbances_of(history, folder)
+    disturbances = disturbances_of(history, counters)
     settings = read_run_config(history).settings
     # A test and a scenario have no planned duration, and check their history while the monitor runs.
-    if disturbances is None and settings.monitored and settings.duration_s:
+    if not counters and settings.monitored and settings.duration_s:
         why = "there is no monitor.json: the run is still live, or was killed"
         disturbances = [Disturbance(Spoils.RECORD, f"the monitor left no counters behind ({why})", _RUN_AGAIN)]
 
-    for disturbance in disturbances or ():
+    for disturbance in disturbances:
         if disturbance.spoils is Spoils.RECORD:
             yield BrokenAssumption(FIDELITY, disturbance.sentence, disturbance.advice)
 
 
-def disturbances_of(history: History, folder: Path) -> list[Disturbance] | None:
-    """Return what disturbed the run, from its monitor.json, or None without one."""
-    counters = Recording.open(folder).counters
+def disturbances_of(history: History, counters: Counters) -> list[Disturbance]:
+    """Return what disturbed the run of this history. Without counters, nothing is known to have."""
     if not counters:
-        return None
+        return []
 
     calls_ns = history.columns.call_ns
     ends_ns = history.columns.return_ns

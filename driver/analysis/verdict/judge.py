@@ -113,11 +113,8 @@ def _measure(recording: Recording) -> Results:
 
 def _describe_disturbed_times(recording: Recording) -> list[str]:
     """Return why the measured times are partly those of the monitor. Empty if they are not, or if that is unknown."""
-    try:
-        disturbances = disturbances_of(recording.history, recording.folder.path) or ()
-        return [disturbance.sentence for disturbance in disturbances if disturbance.spoils is Spoils.TIMES]
-    except (OSError, ValueError):
-        return []
+    disturbances = disturbances_of(recording.history, recording.counters)
+    return [disturbance.sentence for disturbance in disturbances if disturbance.spoils is Spoils.TIMES]
 
 
 def _add_remarks(results: Results, recording: Recording, answers: Answers) -> None:
