@@ -54,13 +54,16 @@ def test_the_sentence_names_who_is_alone():
     assert apart_sentence([["n3"], ["n1", "n2"]]).startswith("n3 exchanged no data with n1 and n2")
 
 
+NODES = {"n1": ["10.0.0.1", "10.1.0.1"], "n2": ["10.0.0.2", "10.1.0.2"]}
+
+
 def run(folder, links, **plan):
     events = [
         {"process": 0, "type": kind, "f": "write", "key": "x", "value": 1, "time_ns": at}
         for at, kind in enumerate(("invoke", "ok"))
     ]
     (folder / "history.jsonl").write_bytes(b"".join(orjson.dumps(event) + b"\n" for event in events))
-    (folder / "config.json").write_bytes(orjson.dumps({"config": {}, "nodes": {"n1": [], "n2": []}, **plan}))
+    (folder / "config.json").write_bytes(orjson.dumps({"config": {}, "nodes": NODES, **plan}))
     counters = {"finished": True, "links": links}
     (folder / "monitor.json").write_bytes(orjson.dumps(counters))
     return Assumptions().check(read_history(folder))
