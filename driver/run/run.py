@@ -40,7 +40,7 @@ from raftmon.driver.run.config_file import write_config
 from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import HEAL_S, FaultWorkers
-from raftmon.driver.run.interruption import get_interruption
+from raftmon.driver.run.interruption import OutOfTime, get_interruption
 from raftmon.driver.run.progress import STOPPING, STOPPING_AND_DECODING, WORKING, Progress
 from raftmon.driver.run.spec import ClusterSpec, LoadSpec
 from raftmon.driver.storage.fault_record import FaultRecord
@@ -212,7 +212,8 @@ class Run:
             self.facts.clients = fleet.join()
         except BaseException as error:
             # Killed clients would leave their last writes out of the history, and reads of them would be anomalies.
-            if not isinstance(error, KeyboardInterrupt) or get_interruption().is_deferred:
+            is_abandoned = isinstance(error, KeyboardInterrupt) and not get_interruption().is_deferred
+            if not (is_abandoned or isinstance(error, OutOfTime)):
                 self.facts.clients = fleet.end_within(load.op_timeout_s + _FLUSH_S)
             raise
         finally:

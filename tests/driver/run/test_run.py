@@ -6,6 +6,7 @@ import pytest
 
 from raftmon.driver.run import final_reads
 from raftmon.driver.run.faults.schedule import PlannedFault
+from raftmon.driver.run.interruption import OutOfTime
 from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import ClusterSpec, LoadSpec
 from raftmon.driver.storage.recording import Recording
@@ -66,8 +67,10 @@ def test_a_load_without_a_duration_is_stopped_and_leaves_second_zero_alone(simul
     assert (run.facts.began_ns, run.facts.ended_ns) == (None, None)
 
 
-@pytest.mark.parametrize(("error", "completes_history"), [(AssertionError, True), (KeyboardInterrupt, False)])
-def test_clients_complete_the_history_unless_nobody_will_judge_it(simulated_run, create, error, completes_history):
+@pytest.mark.parametrize(
+    ("error", "completes_history"), [(AssertionError, True), (KeyboardInterrupt, False), (OutOfTime, False)]
+)
+def test_clients_complete_the_history_unless_the_process_must_end(simulated_run, create, error, completes_history):
     with create() as run, pytest.raises(error), run.working(LoadSpec()):
         raise error
 
