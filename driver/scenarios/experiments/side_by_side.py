@@ -137,13 +137,15 @@ def _make_compared_run(comparison: Comparison, entry: Entry) -> ComparedRun:
 
 
 def observe_run(recording: Recording) -> Observation:
-    """Measure a run. One that failed, or in which no fault acted, says nothing about leaders and outages."""
+    """Measure a run. One that failed, or whose clients met no fault, says nothing about leaders and outages."""
     results = recording.results
     began_ns = results.began_ns
     if results.error or began_ns is None or results.ended_ns is None:
         return Observation()
-    if not any(fault.did for fault in results.faults):
-        return Observation(warnings=[*results.warnings, "no fault was injected, so this run is not compared"])
+    stopped_ns = min(results.ended_ns, began_ns + round(recording.settings.duration_s * 1e9))
+    if not any(fault.did and (fault.in_force_ns or began_ns) < stopped_ns for fault in results.faults):
+        why = "no fault acted while the clients worked, so this run is not compared"
+        return Observation(warnings=[*results.warnings, why])
 
     account = read_account(recording)
     failovers_ms = list_failovers_ms(account, began_ns, results.ended_ns)
@@ -151,7 +153,6 @@ def observe_run(recording: Recording) -> Observation:
     new_leaders = [leader for leader in account.raft.leaders if began_ns <= leader.latest_ns <= results.ended_ns]
 
     # A short outage is not in the results. It matters here, because the better setting often has only such outages.
-    stopped_ns = min(results.ended_ns, began_ns + round(recording.settings.duration_s * 1e9))
     gap_ms = measure_longest_gap_ms(answer_times(recording.history), began_ns, stopped_ns, results.ended_ns)
 
     return Observation(

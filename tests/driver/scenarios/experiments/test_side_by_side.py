@@ -202,6 +202,18 @@ def test_an_outage_under_500_ms_has_its_real_length(answers_ms, gap_ms):
     assert measure_longest_gap_ms(np.array(answers_ms) * 10**6, 0, 10**9, 2 * 10**9) == gap_ms
 
 
+def test_a_run_whose_fault_came_after_the_clients_work_is_not_compared(tmp_path):
+    folder = RunFolder(tmp_path)
+    folder.save("config.json", {"config": {"duration_s": 4}})
+    fault = {"name": "kill-leader", "did": "killed n1", "start_ns": 10**9, "in_force_ns": 4_052_000_000}
+    folder.save("results.json", {"began_ns": 1, "ended_ns": 5 * 10**9, "faults": [fault]})
+
+    seen = observe_run(Recording(folder))
+
+    assert (seen.outage_ms, seen.kept_leader) == (None, None)
+    assert "no fault acted while the clients worked" in seen.warnings[0]
+
+
 def test_reckons_settings_cause_no_warning_under_the_users_fault(tmp_path, made, capsys):
     assert main(["compare", f"--store={tmp_path}", "--", "--fault=kill-leader"]) == 0
     assert "warning" not in capsys.readouterr().err
