@@ -105,7 +105,8 @@ class ExperimentExecution(ScenarioExecution):
         return f"compare-{self.scenario.name}-{self.scenario.system}"
 
     def describe(self) -> tuple[dict[str, Any], dict[str, Any]]:
-        settings = {"op_timeout_s": OP_TIMEOUT_S, "rate": RATE * self.scenario.nodes}
+        nodes = self.scenario.nodes
+        settings = {"op_timeout_s": OP_TIMEOUT_S, "rate": RATE * nodes, "clients": CLIENTS_PER_NODE * nodes}
         return settings, {"experiment": self.scenario.name, "release": self.request.server or ""}
 
     def conclude(self, folder: RunFolder, result: AttemptResult) -> None:
