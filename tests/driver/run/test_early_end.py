@@ -5,8 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftmon.driver.run.cluster import disk_space
-from raftmon.driver.run.faults.schedule import PlannedFault
-from raftmon.driver.run.faults.worker import FaultRecord
+from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from tests.stored.samples import unpacked
@@ -57,7 +56,9 @@ def test_postponed_messages_are_decoded_before_the_disk_is_nearly_full(tmp_path,
     assert want.called == is_wanted
 
 
-NEVER_DUE = FaultRecord(PlannedFault("halves", 60, 70), unavailable="the run ended before it", never_due=True)
+NEVER_DUE = FaultRecord(
+    "halves", planned_s=(60, 70), is_named=True, unavailable="the run ended before it", never_due=True
+)
 
 
 @pytest.mark.slow
@@ -65,7 +66,7 @@ NEVER_DUE = FaultRecord(PlannedFault("halves", 60, 70), unavailable="the run end
     ("ending", "verdict", "words"),
     [
         ({"out_of_space": True}, "unknown", "its disk was nearly full"),
-        ({"faults": [NEVER_DUE.to_json()] * 3000}, "valid", "the run ended before"),
+        ({"faults": [NEVER_DUE] * 3000}, "valid", "the run ended before"),
     ],
 )
 def test_the_results_say_what_an_early_end_left_out(tmp_path, ending, verdict, words):
