@@ -29,7 +29,6 @@ from raftmon.driver.analysis.verdict.notes import collect_notes, quote_doubt, te
 from raftmon.driver.analysis.verdict.run_problems import list_reasons
 from raftmon.driver.checkers.assumptions import disturbances_of
 from raftmon.driver.checkers.base import ABOUT_APPLICATIONS, LAST_READS_NAME, Result, Valid, combine
-from raftmon.driver.histories.history import History
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, TestRow
@@ -43,7 +42,6 @@ def judge(recording: Recording, *, trusted: bool = True) -> Results:
     Raises InputError if the history cannot be read, or if the run names a Python file and is not ``trusted``.
     """
     if recording.is_attached:
-        recording.history = History(())  # that of a capture of its clients is checked while it is captured
         return _add_verdict(describe_attached(recording), recording, run_checks(recording, ()))
 
     # The checkers turn the history into objects. Those are released before the messages are read.
@@ -84,7 +82,7 @@ def _divide_verdict(results: Sequence[Result]) -> dict[str, Valid]:
 
 
 def _measure(recording: Recording) -> Results:
-    """Return a run's facts with all that is measured, and changes no verdict."""
+    """Return a run's facts and measurements. None of the measurements changes the verdict."""
     facts, history, counters = recording.facts, recording.history, recording.counters
     account = read_account(recording)
     facts = structs.replace(facts, faults=with_terms(facts.faults, account.raft, facts.ended_ns, account.faults))
