@@ -88,9 +88,8 @@ def test_facts_that_cannot_be_read_give_no_verdict(unjudged, capsys, change, wor
 def test_a_damaged_row_of_the_facts_gives_no_verdict(unjudged, capsys):
     unjudged.save(FACTS, unjudged.read(FACTS) | {"faults": [{"other": "shape"}]})
 
-    with pytest.warns(RuntimeWarning, match="left out the run's verdict"):
-        assert main(["check", str(unjudged.path)]) == 2
-    assert "facts.json or another file of the run is damaged" in capsys.readouterr().err
+    assert main(["check", str(unjudged.path)]) == 2
+    assert "facts.json is damaged" in capsys.readouterr().err
     assert not (unjudged.path / RESULTS).exists()
 
 

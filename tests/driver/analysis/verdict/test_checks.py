@@ -7,6 +7,7 @@ from raftmon.driver.analysis.verdict.checks import Kind, run_checks
 from raftmon.driver.analysis.verdict.explanations import explain_run
 from raftmon.driver.analysis.verdict.history import choose_checkers
 from raftmon.driver.analysis.verdict.history_check import CheckConfig, check_history
+from raftmon.driver.analysis.verdict.judge import judge
 from raftmon.driver.checkers.base import Valid, combine
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.config import RunConfig
@@ -83,3 +84,23 @@ def test_a_run_without_results_is_checked_by_its_saved_facts_unless_they_are_dam
 
     (run.folder.path / FACTS).write_text("{")
     assert check_again(run.folder.path) == (Valid.UNKNOWN, ["run"])
+
+
+@pytest.mark.parametrize(
+    ("recorder", "verdicts"),
+    [
+        ({}, {"invariants": "valid"}),
+        ({"errors": ["the disk is full"]}, {"invariants": "valid", "fidelity": "unknown"}),
+        ({"sinks": {}}, {"invariants": "unknown"}),
+    ],
+)
+def test_an_attached_monitor_is_judged_by_its_messages_alone(run, recorder, verdicts):
+    for name in ("history.jsonl", "stores.jsonl", "config.json", RESULTS):
+        (run.folder.path / name).unlink()
+    run.edit("monitor-config.json", lambda config: config.update(mode="attach"))
+    run.edit("monitor.json", lambda counters: counters["recorder"].update(recorder))
+
+    results = judge(Recording(run.folder))
+
+    assert {name: row.valid for name, row in results.checkers.items()} == verdicts
+    assert (results.valid is Valid.YES) == (set(verdicts.values()) == {"valid"})

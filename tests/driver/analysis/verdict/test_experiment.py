@@ -53,7 +53,7 @@ def make_fault(name: str, verdict: str, node: str = "n1", start_s: int = 1, **fi
 
 def get_causes(results: Results) -> list[str]:
     assert results.valid is Valid.UNKNOWN
-    return results.checkers["experiment"]["details"]["causes"]
+    return results.checkers["experiment"].details["causes"]
 
 
 def render(results: Results) -> str:
@@ -66,7 +66,7 @@ def render(results: Results) -> str:
 def test_a_rule_that_acted_leaves_the_run_valid_and_is_named(tmp_path):
     results = judge(tmp_path, rules={"mine": ACTED})
     assert (results.valid, results.warnings, results.interventions) == (Valid.YES, [], [])
-    assert results.checkers["availability"]["text"] == "Consistent and available: the clients felt no cut."
+    assert results.checkers["availability"].text == "Consistent and available: the clients felt no cut."
     assert "mine: matched" in render(results)
 
 
@@ -83,11 +83,12 @@ def test_a_rule_that_failed_prevents_valid_and_leaves_invalid(tmp_path, counts, 
 
 
 def test_checking_again_gives_the_recorded_verdict(tmp_path, capsys):
-    saved = judge(tmp_path, rules={"mine": RAISED}).to_json()
+    judge(tmp_path, rules={"mine": RAISED})
     assert main(["check", str(tmp_path)]) == 2
     assert "KeyError: 3" in capsys.readouterr().out
 
-    del saved["checkers"]["experiment"]  # as in the runs of earlier releases
+    saved = RunFolder(tmp_path).read(RESULTS)
+    del saved["checkers"]["experiment"], saved["settled_checks"]  # as in the runs of earlier releases
     RunFolder(tmp_path).save(RESULTS, saved)
     assert main(["check", str(tmp_path)]) == 0
 
@@ -181,7 +182,7 @@ def test_changed_data_come_first_and_take_the_blame(tmp_path):
     assert results.valid is Valid.NO
     assert "rule mine changed the data in 4 packets" in render(results).splitlines()[1]
     assert "without faults" not in render(results)
-    assert results.explanations[0]["blame"].startswith("rule mine changed the data")
+    assert results.explanations[0].blame.startswith("rule mine changed the data")
 
 
 def test_a_kill_by_a_rule_comes_first_and_excuses_no_anomaly(tmp_path):
@@ -189,7 +190,7 @@ def test_a_kill_by_a_rule_comes_first_and_excuses_no_anomaly(tmp_path):
     results = judge(tmp_path, STALE_READ, rules={"mine": ACTED}, node_acts=[kill])
     assert "rule mine killed n2" in render(results).splitlines()[1]
     assert "without faults" not in render(results)
-    assert "no bug of the server" not in results.explanations[0]["blame"]
+    assert "no bug of the server" not in results.explanations[0].blame
 
 
 def skip(reason: str, **fields: Any) -> FaultRecord:
