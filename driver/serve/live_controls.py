@@ -16,7 +16,7 @@ from raftmon.driver.run.faults.grudges import in_words
 from raftmon.driver.serve.live_rules import LiveRule, list_links, read_rules
 from raftmon.driver.serve.live_state import RunStage, connect, find_stage, read_clock_s
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import FINISH, RunFolder
+from raftmon.driver.storage.run_folder import FINISH
 from raftmon.monitor.control.client import MonitorClient, read_counters
 from raftmon.monitor.rules.actions.kinds import Action, Delay, Drop
 from raftmon.monitor.rules.conditions import Links, Match, both, either, leaves, negate
@@ -64,22 +64,22 @@ def control(recording: Recording, request: Any) -> str:
     if argument_type is not None and (not isinstance(argument, argument_type) or argument == ""):
         raise InputError(f"{operation} needs {_TYPE_NAMES[argument_type]} as its argument")
 
-    folder = recording.folder
     stage = find_stage(recording)
     if stage not in (RunStage.STARTING, RunStage.WORKING):
         raise InputError("this run's workload is over: start another run to change rules or nodes")
     if operation in _NEED_WORKLOAD and stage is not RunStage.WORKING:
         raise InputError(f"{operation} works only while the clients of raftmon run work: wait until they have begun")
     if operation == "finish":
-        return _request_finish(folder)
+        return _request_finish(recording)
 
-    with _CHANGE_LOCK, connect(folder) as client:
+    with _CHANGE_LOCK, connect(recording.folder) as client:
         method = getattr(_Clicks(client, recording), operation)
         return str(method() if argument_type is None else method(argument))
 
 
-def _request_finish(folder: RunFolder) -> str:
-    if Recording(folder).settings.programs:
+def _request_finish(recording: Recording) -> str:
+    folder = recording.folder
+    if recording.settings.programs:
         raise InputError("a run with --client ends with its programs: end them, or press Ctrl-C")
     try:
         (folder.path / FINISH).touch()

@@ -22,12 +22,12 @@ from raftmon.driver.analysis.account.record import Role
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.serve.live_rules import LiveRule, read_rules
-from raftmon.driver.storage.config import Config
-from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.driver.storage.config import ScheduledFault
+from raftmon.driver.storage.fault_record import FaultOwner, FaultRecord
 from raftmon.driver.storage.recording import Recording, list_faults
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorClient, read_counters
-from raftmon.monitor.stored_counters import Counters, RuleOwner, parse_counters
+from raftmon.monitor.stored_counters import Counters, RuleOwner
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Link
 from raftmon.setup.util.events import LIVE_PAGE, NodeKilled, NodeStarted, RuleSignalled, RunEnded, Status, WorkloadBegan
@@ -97,22 +97,20 @@ def find_stage(recording: Recording) -> RunStage:
         if log.workload_end_ns is not None:
             return RunStage.ENDING
         return RunStage.WORKING if has_workload else RunStage.STARTING
-    if not (folder.path / RESULTS).exists():
+    if not recording.has_results:
         return RunStage.CHECKING
-    is_writing_report = has_workload and not log.select(RunEnded) and not Recording(folder).results.error
+    is_writing_report = has_workload and not log.select(RunEnded) and not recording.results.error
     return RunStage.CHECKING if is_writing_report else RunStage.OVER
 
 
 def read_story(recording: Recording) -> bytes:
-    """Return JSON: the ``story``, whether the run is ``live``, and its monitor's ``rules``, ``stats`` and ``held``."""
+    """Return JSON: the ``story`` of the charts, and whether the run is ``live``."""
     folder = recording.folder
     live = folder.is_live
-    state: dict[str, Any] = {"live": live}
     if live:
         with contextlib.suppress(RaftmonError, OSError), connect(folder) as client:
-            state |= {"rules": client.rules(), "stats": client.stats(), "held": client.held()}
-            recording = Recording.so_far(folder, recording.facts, parse_counters(state["stats"] | client.windows()))
-    state["story"] = build_story(recording, live=live)
+            recording = Recording.so_far(folder, recording.facts, read_counters(client, with_windows=True))
+    state = {"live": live, "story": build_story(recording, live=live)}
     return orjson.dumps(state, default=str, option=orjson.OPT_NON_STR_KEYS)
 
 
@@ -140,12 +138,13 @@ def read_cluster(recording: Recording) -> bytes:
     names = list(dict.fromkeys([*config.nodes, *(each.node for each in log.select(NodeStarted))]))
     names = [name for name in names if name not in config.client_hosts] or list(decoded)
     nodes = [_view_node(name, decoded.get(name), log) for name in names]
+    faults = list_faults([], log, stats)  # with the counters of this moment, which are in no file yet
     with contextlib.suppress(RaftmonError, sqlite3.Error):
-        _add_absences(nodes, recording, list_faults([], log, stats), is_decoded=bool(decoded))
+        _add_absences(nodes, recording, faults, is_decoded=bool(decoded))
     cluster = {
         "stage": stage,
         "at_s": at_s,
-        "duration_s": config.settings.duration_s or None,
+        "duration_s": config.settings.duration_s,
         "can_finish": stage is RunStage.WORKING and not config.settings.programs,
         "has_monitor": bool(stats),
         "are_rules_paused": bool(stats.paused),
@@ -153,7 +152,7 @@ def read_cluster(recording: Recording) -> bytes:
         "nodes": nodes,
         "links": [_view_link(Link(*ends), active, stats, log) for ends in itertools.permutations(names, 2)],
         "rules": list(_list_user_rules(rules, active, held, stats)),
-        "faults": list(_list_faults(config, log, at_s)) if stage is RunStage.WORKING else [],
+        "faults": list(_list_faults(faults, config.faults, at_s)) if stage is RunStage.WORKING else [],
     }
     return orjson.dumps(cluster)
 
@@ -256,12 +255,14 @@ def _list_user_rules(
         yield {"name": name, "text": f"waits for {event}", "is_active": False, "hits": 0, "held": 0}
 
 
-def _list_faults(config: Config, log: RunLog, at_s: float) -> Iterator[dict[str, Any]]:
-    """Yield the faults that are in force, and the next ones of the plan."""
-    for fault in log.faults:
-        if fault.stop_ns is None:
-            yield {"name": fault.started.fault, "text": fault.started.sentence, "is_active": True}
+def _list_faults(
+    faults: Sequence[FaultRecord], planned: Sequence[ScheduledFault], at_s: float
+) -> Iterator[dict[str, Any]]:
+    """Yield the faults that are in force, and the next ones of the plan. Rules have their own items, with buttons."""
+    for fault in faults:
+        if fault.stop_ns is None and fault.owner in (FaultOwner.PLAN, FaultOwner.TEST):
+            yield {"name": fault.name, "text": fault.sentence, "is_active": True}
 
-    planned = sorted((fault.start_s, fault.name) for fault in config.faults if fault.start_s > at_s)
-    for start_s, name in planned[:_MOST_PLANNED]:
-        yield {"name": name, "text": f"begins in {start_s - at_s:.0f} s", "is_active": False}
+    later = sorted((fault for fault in planned if fault.start_s > at_s), key=lambda fault: fault.start_s)
+    for each in later[:_MOST_PLANNED]:
+        yield {"name": each.name, "text": f"begins in {each.start_s - at_s:.0f} s", "is_active": False}

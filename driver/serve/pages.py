@@ -22,7 +22,7 @@ from raftmon.driver.serve.query import Campaign, CurvePoint
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.repetition import make_fault_namer
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import RESULTS
 from raftmon.driver.storage.system_title import read_system
 from raftmon.setup.errors import RaftmonError
 
@@ -260,11 +260,11 @@ def render_run_list(runs: Sequence[Mapping[str, Any]], where: str, error: str | 
 
 @functools.lru_cache(maxsize=MOST_RUNS)
 def _read_outcome(path: Path, _modified_ns: int) -> _Outcome:
-    folder = RunFolder(path)
-    if folder.outward_link is not None:
+    recording = Recording.open(path)
+    if recording.folder.outward_link is not None:
         return _Outcome()
 
-    results = Recording(folder).results
+    results = recording.results
     reason = ""
     if scenario := results.scenario:
         reason = scenario.sentence or ""
@@ -272,9 +272,9 @@ def _read_outcome(path: Path, _modified_ns: int) -> _Outcome:
         problems = (line for line in list_conclusions(results) if line.verdict in (Valid.NO, Valid.UNKNOWN))
         reason = next((f"{line.label}: {line.text}" for line in problems), "")
 
-    rules = (f"rule {name}" if text == name else text for name, text in name_rules(Recording(folder)).items())
+    rules = (f"rule {name}" if text == name else text for name, text in name_rules(recording).items())
     began_ns, ended_ns = results.began_ns, results.ended_ns
     worked_s = math.ceil((ended_ns - began_ns) / 1e9) if began_ns and ended_ns else math.inf
-    name_fault = make_fault_namer(Recording(folder).config)
+    name_fault = make_fault_namer(recording.config)
     faults = dict.fromkeys(name_fault(fault.name) for fault in results.faults)
     return _Outcome(reason, list(dict.fromkeys(rules)), worked_s, list(faults))

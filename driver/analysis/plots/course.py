@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from raftmon.driver.analysis.account.reading import read_account
+from raftmon.driver.analysis.account.reading import recall_raft
 from raftmon.driver.analysis.plots.bins import OperationBins, bin_operations
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.storage.recording import Recording
@@ -47,15 +47,14 @@ def measure_course(recording: Recording) -> Course | None:
     def to_seconds(time_ns: int | None) -> float:
         return round(((ended_ns if time_ns is None else time_ns) - began_ns) / 1e9, 3)
 
-    account = read_account(recording)
     faults = []
-    for fault in account.faults:
+    for fault in recording.faults:
         if fault.has_acted and not fault.is_setup:
-            for start_ns, stop_ns in fault.periods:
+            for start_ns, stop_ns in fault.repeated_cuts or [fault.period]:
                 if start_ns < ended_ns and (stop_ns or ended_ns) > began_ns:
                     faults.append(PlotMark(to_seconds(start_ns), to_seconds(stop_ns), fault.name))
 
-    raft = account.raft
+    raft = recall_raft(recording)
     leaders = []
     for leader in raft.leaders:
         if began_ns <= leader.latest_ns <= ended_ns:

@@ -75,7 +75,9 @@ class LiveRun:
 @pytest.fixture
 def live(browser, tmp_path):
     store, log = tmp_path / "store", tmp_path / "output.txt"
-    command = command_line("run", "--serve", "--fault", "none", "--duration", "10m", "--rate", 10, "--store", store)
+    command = command_line(
+        "run", "--serve", "--fault", "halves@1s..9m", "--duration", "10m", "--rate", 10, "--store", store
+    )
     errors = []
     with contextlib.ExitStack() as stack:
         output = stack.enter_context(log.open("w"))
@@ -89,6 +91,13 @@ def live(browser, tmp_path):
         page.wait_for_selector("#stage[data-stage=working]")
         yield LiveRun(page, store, process)
     assert errors == []
+
+
+def heal_the_scheduled_fault(live):
+    live.page.locator("#rules .active", has_text="halves").wait_for()
+    live.page.dispatch_event("#heal", "click")  # leaves the focus before the picture, for the keyboard
+    live.page.wait_for_selector("#rules:empty")
+    live.page.locator("#leadership").filter(has_text=re.compile(r"leads term \d+$")).wait_for()  # no node is absent
 
 
 def kill_and_start_by_keyboard(live):
@@ -196,6 +205,7 @@ def delay_one_direction(live, source, target):
 
 def test_failovers_by_keyboard_and_mouse_end_in_a_report_that_names_them(live):
     page = live.page
+    heal_the_scheduled_fault(live)
     killed = kill_and_start_by_keyboard(live)
     halt_nodes_and_bring_them_back(live)
     isolated, others = cut_off_the_leader(live)
@@ -214,7 +224,7 @@ def test_failovers_by_keyboard_and_mouse_end_in_a_report_that_names_them(live):
 
     report, server = read_the_report_after_the_run(live)
     assert report.inner_text("section.verdict b") == "✓ VALID"
-    assert re.fullmatch(r"etcd [\d.]+, 3 nodes, 8 rules", report.inner_text("h1"))
+    assert re.fullmatch(r"etcd [\d.]+, 3 nodes, halves, 8 rules", report.inner_text("h1"))
     report.wait_for_function("() => window.raftmonStory !== undefined")
     assert report.evaluate("0 < raftmonStory.story.workload_end && makeEndingRow(raftmonStory).height > 0")
 
@@ -222,6 +232,7 @@ def test_failovers_by_keyboard_and_mouse_end_in_a_report_that_names_them(live):
     causes = [cause for each in incidents for cause in each["causes"]]
     assert f"rule kill-{killed}" in causes
     assert any(cause.startswith("rule cut-") for cause in causes)
+    assert [fault.name for fault in Recording(live.folder).faults].count("rule first") == 1
     kill, *_ = Recording(live.folder).counters.node_acts
     assert kill.packet_ns == kill.done_ns
 

@@ -82,7 +82,7 @@ def test_everything_the_folder_tells_is_on_the_page(tmp_path):
         "<td>MsgApp</td><td>2</td><td>137.2 MB</td><td>1</td>",
         "<dd>4,242</dd>",
         "<dt>seed</dt><dd>17</dd>",
-        "<td>write</td><td>250</td><td>0</td><td>50</td><td>3</td><td>16.5</td><td>5,694</td>",
+        "<td>write</td><td>250</td><td>0</td><td>0</td><td>50</td><td>3.0 ms</td><td>16.5 ms</td><td>5.7 s</td>",
     ):
         assert words in text
 
