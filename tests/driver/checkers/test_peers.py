@@ -76,6 +76,6 @@ def test_what_clients_of_three_clusters_found_wrong_is_no_fault_of_the_system(tm
     assert combine([result, Result(Valid.NO, "register", "not linearizable")]) is Valid.UNKNOWN
 
 
-@pytest.mark.parametrize("plan", [{"nodes": {"n1": []}}, {"nodes": {}}, {"peers_talk": False}])
+@pytest.mark.parametrize("plan", [{"nodes": {"n1": NODES["n1"]}}, {"nodes": {}}, {"peers_talk": False}])
 def test_systems_that_need_no_talk_are_not_concerned(tmp_path, plan):
     assert run(tmp_path, {"n1->n2": 0}, **plan).valid is Valid.YES
