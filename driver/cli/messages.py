@@ -24,7 +24,6 @@ from typing import Any
 
 import orjson
 
-from raftmon.driver.analysis.account.statistics import add_account
 from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS, format_operations, format_row
 from raftmon.driver.analysis.messages.mermaid import format_diagram
 from raftmon.driver.analysis.messages.query import MessageQuery, PreviewConfig
@@ -179,6 +178,7 @@ def _check_options(arguments: argparse.Namespace) -> None:
 
 def _print_statistics(recording: Recording, arguments: argparse.Namespace) -> None:
     # A list of messages does not wait for the import of rich and of the rules of Raft.
+    from raftmon.driver.analysis.account.statistics import add_account  # a list of messages needs no account
     from raftmon.driver.cli.console import print_json
     from raftmon.driver.cli.message_statistics import print_statistics
 

@@ -28,12 +28,10 @@ from raftmon.driver.storage.applications import ApplicationEvent, read_applicati
 from raftmon.driver.storage.clock import Zero, find_began_ns, find_wall_offset_ns, find_zero
 from raftmon.driver.storage.config import Config, StoredSettings
 from raftmon.driver.storage.fault_record import FaultRecord
-from raftmon.driver.storage.faults import group_acts, list_acts, list_logged_faults
 from raftmon.driver.storage.monitor_config import read_monitor_config
 from raftmon.driver.storage.older_runs.config import upgrade_config
 from raftmon.driver.storage.older_runs.counters import upgrade_counters
 from raftmon.driver.storage.older_runs.events import add_clock_shifts, upgrade_event
-from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults
 from raftmon.driver.storage.older_runs.results import upgrade_facts, upgrade_results
 from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.run_folder import CONFIG, FACTS, FACTS_FORMAT, RESULTS, RunFolder
@@ -286,6 +284,10 @@ class Recording:
 
 def list_faults(records: Sequence[FaultRecord], log: RunLog, counters: Counters) -> list[FaultRecord]:
     """Return ``Recording.faults`` from parts that may not be stored yet, such as the counters of a live monitor."""
+    # A list of messages or of runs needs no faults, and starts faster without these modules.
+    from raftmon.driver.storage.faults import group_acts, list_acts, list_logged_faults
+    from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults
+
     logged = list(list_logged_faults(log))
     records = number_faults(records, logged)
     known_ids = {record.id for record in records}
