@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
-import warnings
 from collections.abc import Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
@@ -40,7 +39,7 @@ from raftmon.monitor.stored_counters import COUNTERS_FILE, Counters, parse_count
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.events import convert_event
 from raftmon.setup.util.format_versions import RUN_FORMAT, check_format
-from raftmon.setup.util.records import DamageWarning, convert_intact_parts, read_intact_lines
+from raftmon.setup.util.records import convert_intact_parts, read_intact_lines, warn_of_damage
 from raftmon.setup.util.run_log import RunLog
 
 if TYPE_CHECKING:
@@ -131,6 +130,18 @@ class Recording:
         """Whether the run has saved a verdict, or why it failed."""
         return bool(self.results_content)
 
+    def check_results(self) -> None:
+        """Raise InputError if a part of ``results.json`` is damaged on which a verdict rests, such as a crash."""
+        path = self.folder.path / RESULTS
+        if path.exists() and not self.has_results:
+            raise InputError(f"{path} cannot be read")
+        content = upgrade_results(self.results_content, lambda: self.history)
+        decisive = (*RunFacts.__struct_fields__, "error", "reasons", "checkers", "test")
+        try:
+            msgspec.convert({name: content[name] for name in decisive if name in content}, Results)
+        except msgspec.ValidationError as error:
+            raise InputError(f"{path} is damaged: {error}") from error
+
     @cached_property
     def results_content(self) -> dict[str, Any]:
         """``results.json`` as it is stored. Empty if it is missing, and with a warning if it cannot be read."""
@@ -139,8 +150,8 @@ class Recording:
             return msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
         except (FileNotFoundError, NotADirectoryError):
             return {}
-        except (OSError, ValueError, RecursionError, msgspec.DecodeError) as error:
-            warnings.warn(f"raftmon left out {path}: {error}", DamageWarning, stacklevel=1)
+        except (OSError, UnicodeError, RecursionError, msgspec.DecodeError) as error:
+            warn_of_damage("all", str(path), error)
             return {}
 
     @cached_property

@@ -95,9 +95,10 @@ def scan(find, *words: str) -> list[str]:
 
 
 @pytest.mark.slow
-def test_only_the_run_folder_reads_results():
+def test_only_the_recording_reads_results():
     places = scan(find_readers_of_results, "RESULTS", "results.json")
-    assert {place.partition(":")[0] for place in places} == {"driver/storage/run_folder.py"}
+    single_fields = ["driver/storage/run_folder.py", "driver/storage/older_runs/config.py"]  # below the Recording
+    assert {place.partition(":")[0] for place in places} == {"driver/storage/recording.py", *single_fields}
 
 
 @pytest.mark.slow

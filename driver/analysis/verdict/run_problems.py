@@ -47,10 +47,14 @@ def list_reasons(recording: Recording) -> list[str]:
 
 
 def leave_out_damaged_facts(recording: Recording) -> list[Result]:
-    """Let the checks go on without a damaged ``facts.json``, and return an *unknown* result that says so."""
+    """Let the checks go on without the facts that are damaged, and return an *unknown* result that says so."""
     try:
         _ = recording.facts
     except InputError as error:
         recording.facts = RunFacts()
         return [Result(Valid.UNKNOWN, RUN, f"unknown: the run's recovery was not checked, because {error}")]
+    try:
+        recording.check_results()
+    except InputError as error:
+        return [Result(Valid.UNKNOWN, RUN, f"unknown: not all that the run saw was checked, because {error}")]
     return []

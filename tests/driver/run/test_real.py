@@ -122,10 +122,10 @@ def test_a_run_without_faults_disturbs_nothing(tmp_path: Path):
     counters = results.monitor
     assert counters["queue_kernel_dropped"] == counters["queue_user_dropped"] == counters["truncated"] == 0
     assert counters["recorder"]["packets"] == counters["packets"] > 0
-    assert results.operations["write"]["ok"] > 0
-    assert results.checkers["invariants"]["valid"] == results.checkers["wire"]["valid"] == "valid"
-    assert results.checkers["wire"]["details"]["entries"] >= results.operations["write"]["ok"]
-    assert results.checkers["stores-agree"]["valid"] == "valid"
+    assert results.operations["write"].ok > 0
+    assert results.checkers["invariants"].valid == results.checkers["wire"].valid == "valid"
+    assert results.checkers["wire"].details["entries"] >= results.operations["write"].ok
+    assert results.checkers["stores-agree"].valid == "valid"
     assert counters["recorder"]["sinks"]["messages"]["unparsed_bytes"] == 0
 
 
@@ -173,7 +173,7 @@ def test_cap_choice_of_etcd_is_seen(options: dict[str, Any], verdict: str, label
     assert bool(causes) == bool(options)
     assert all("(serializable=true) answers reads without a quorum" in cause for cause in causes)
     assert any("became leader" in log.read_text() for log in folder.path.glob("nodes/*/stdout.log"))
-    assert results.checkers["availability"]["details"]["label"] == label
+    assert results.checkers["availability"].details["label"] == label
 
 
 def test_a_mistake_in_a_rules_file_is_shown_whole_and_the_refused_run_leaves_nothing_behind(tmp_path: Path):

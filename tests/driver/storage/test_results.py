@@ -14,16 +14,18 @@ from msgspec import structs
 
 from raftmon.driver.analysis.verdict.outcome_of_test import add_test
 from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.cli import main
 from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import FinalReads, LeaderAt, OperationCounts, OutageRow, Results, RunFacts
 from raftmon.driver.storage.results import TestRow as Row
 from raftmon.driver.storage.results_writer import format_results, save_facts, save_results
-from raftmon.driver.storage.run_folder import FACTS, RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import FACTS, RESULTS, RunFolder, list_runs
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.records import DamageWarning
+from tests.stored.samples import unpacked
 from tests.support.results import make_results
 
 ROOT = Path(__file__).parents[3]
@@ -204,3 +206,16 @@ def test_no_field_of_a_stored_run_is_lost_when_its_results_are_written_again(fol
         save_results(folder, results)
         assert_is_kept(stored | {"valid": "invalid"}, load(folder), "$")
         assert Recording(folder).results == results
+
+
+@pytest.mark.parametrize(("damaged", "status"), [(None, 0), ("outages", 0), ("exits", 2), ("checkers", 2), ("all", 2)])
+@pytest.mark.filterwarnings("ignore::raftmon.setup.util.records.DamageWarning")
+def test_a_run_is_not_valid_without_a_part_on_which_its_verdict_rests(tmp_path, capsys, damaged, status):
+    runs = list_runs(unpacked("786a936", tmp_path))
+    run = next(run for run in runs if Recording(run).results.valid is Valid.YES)
+    if damaged == "all":
+        (run.path / RESULTS).write_text('{"valid": "val')
+    elif damaged:
+        run.save(RESULTS, load(run) | {damaged: [7]})
+    assert main(["check", str(run.path)]) == status
+    assert (RESULTS in capsys.readouterr().out) == bool(status)
