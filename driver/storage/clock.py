@@ -8,15 +8,16 @@ the run's clock when it opens them. A capture has no run, and keeps UTC.
 
 from __future__ import annotations
 
-import contextlib
-from typing import TYPE_CHECKING, NamedTuple
+import sqlite3
+from pathlib import Path
+from typing import NamedTuple
 
-from raftmon.driver.storage.run_folder import json_lines
-from raftmon.setup.errors import InputError
+from raftmon.driver.storage.config import Config
+from raftmon.driver.storage.results import Results
+from raftmon.monitor.config import MonitorConfig
 from raftmon.setup.util.events import WorkloadBegan
-
-if TYPE_CHECKING:
-    from raftmon.driver.storage.recording import Recording
+from raftmon.setup.util.json_lines import json_lines
+from raftmon.setup.util.run_log import RunLog
 
 
 class Zero(NamedTuple):
@@ -26,61 +27,38 @@ class Zero(NamedTuple):
     name: str
 
 
-def find_began_ns(recording: Recording) -> int | None:
-    """Return when the clients began, or when an attached monitor did. None if neither has."""
-    if recording.is_attached and recording.monitor_config.monotonic_ns:
-        return recording.monitor_config.monotonic_ns
-    with contextlib.suppress(InputError):  # the verdict reports damaged facts
-        if recording.facts.began_ns is not None:
-            return recording.facts.began_ns
-    if starts := recording.log.select(WorkloadBegan):
+def find_first_call_ns(log: RunLog, history: Path) -> int | None:
+    """Return when the clients of a run began whose facts do not say so, or None if they have not."""
+    if starts := log.select(WorkloadBegan):
         return starts[0].begin_ns
 
-    # A test or a scenario that has no results yet has only its calls.
-    calls = (event.get("time_ns") for event in json_lines(recording.folder.history) if event.get("type") == "invoke")
+    # A test or a scenario has only its calls.
+    calls = (event.get("time_ns") for event in json_lines(history) if event.get("type") == "invoke")
     return min((time_ns for time_ns in calls if isinstance(time_ns, int)), default=None)
 
 
-def find_zero(recording: Recording) -> Zero:
-    """Return ``began_ns``, or else the earliest time that the recording has. That is 0 if the recording is empty."""
-    if recording.began_ns is not None:
-        return Zero(recording.began_ns, _name_beginning(recording))
-
-    started_ns = recording.config.monotonic_ns or recording.monitor_config.monotonic_ns
-    if started_ns:
-        return Zero(started_ns, "the run's start")
-    if recording.log.events:
-        return Zero(recording.log.events[0].time_ns, "the run's start")
-    return _find_first_traffic(recording)
-
-
-def _name_beginning(recording: Recording) -> str:
-    if recording.is_attached:
-        return "the monitor's start"
-    results = recording.results
+def name_beginning(results: Results) -> str:
+    """Return the name of a run's ``began_ns``."""
     if results.test and not results.operations and results.began_ns is not None:
         return "the test's start"
     return "the clients' first operation"
 
 
-def _find_first_traffic(recording: Recording) -> Zero:
+def find_first_traffic(messages: sqlite3.Connection, capture: Path | None) -> Zero:
     """Return the time of the first message. If none was decoded, as with TLS, return that of the first packet."""
     from raftmon.monitor.packets.capture_reader import read_capture  # slow to import, and a run needs none of them
     from raftmon.monitor.raft.database.contents import read_wall_offset_ns
     from raftmon.monitor.raft.database.query import first_time
 
-    if recording.has_messages:
-        first_ns = first_time(recording.messages)
-        if first_ns or recording.capture is None:
-            return Zero(first_ns, "the first message")
-        for packet in read_capture(recording.capture):
-            return Zero(packet.time_ns - read_wall_offset_ns(recording.messages), "the first packet")
-    return Zero(0, "the first message")
+    first_ns = first_time(messages)
+    if not first_ns and capture is not None:
+        for packet in read_capture(capture):
+            return Zero(packet.time_ns - read_wall_offset_ns(messages), "the first packet")
+    return Zero(first_ns, "the first message")
 
 
-def find_wall_offset_ns(recording: Recording) -> int:
-    """Return what must be added to a recording's times to get UTC. That is 0 for a capture, or if it is unknown."""
-    if recording.monitor_config.wall_ns:  # the packets were stamped with this one
-        return recording.monitor_config.wall_offset_ns
-    wall_ns, monotonic_ns = recording.config.wall_ns, recording.config.monotonic_ns
-    return 0 if wall_ns is None or monotonic_ns is None else wall_ns - monotonic_ns
+def find_wall_offset_ns(config: Config, monitor_config: MonitorConfig) -> int:
+    """Return what must be added to a run's times to get UTC. That is 0 for a capture, or if it is unknown."""
+    if monitor_config.wall_ns:  # the packets were stamped with this one
+        return monitor_config.wall_offset_ns
+    return 0 if config.wall_ns is None or config.monotonic_ns is None else config.wall_ns - config.monotonic_ns

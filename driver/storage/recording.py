@@ -24,7 +24,13 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from raftmon.driver.storage.applications import ApplicationEvent, read_application_events
-from raftmon.driver.storage.clock import Zero, find_began_ns, find_wall_offset_ns, find_zero
+from raftmon.driver.storage.clock import (
+    Zero,
+    find_first_call_ns,
+    find_first_traffic,
+    find_wall_offset_ns,
+    name_beginning,
+)
 from raftmon.driver.storage.config import Config, StoredSettings
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.monitor_config import read_monitor_config
@@ -275,12 +281,23 @@ class Recording:
     @cached_property
     def began_ns(self) -> int | None:
         """When the clients began, or an attached monitor. None if they have not."""
-        return find_began_ns(self)
+        if self.is_attached and self.monitor_config.monotonic_ns:
+            return self.monitor_config.monotonic_ns
+        with contextlib.suppress(InputError):  # the verdict reports damaged facts
+            if self.facts.began_ns is not None:
+                return self.facts.began_ns
+        return find_first_call_ns(self.log, self.folder.history)
 
     @cached_property
     def zero(self) -> Zero:
-        """The moment that all commands show as second 0, and its name."""
-        return find_zero(self)
+        """The moment that all commands show as second 0, and its name. It is 0 if nothing was recorded."""
+        if self.began_ns is not None:
+            return Zero(self.began_ns, "the monitor's start" if self.is_attached else name_beginning(self.results))
+        if started_ns := self.config.monotonic_ns or self.monitor_config.monotonic_ns:
+            return Zero(started_ns, "the run's start")
+        if self.log.events:
+            return Zero(self.log.events[0].time_ns, "the run's start")
+        return find_first_traffic(self.messages, self.capture) if self.has_messages else Zero(0, "the first message")
 
     @property
     def zero_ns(self) -> int:
@@ -290,7 +307,7 @@ class Recording:
     @cached_property
     def wall_offset_ns(self) -> int:
         """What must be added to a time to get UTC."""
-        return find_wall_offset_ns(self)
+        return find_wall_offset_ns(self.config, self.monitor_config)
 
 
 def list_faults(records: Sequence[FaultRecord], log: RunLog, counters: Counters) -> list[FaultRecord]:
