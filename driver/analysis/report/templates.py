@@ -87,7 +87,7 @@ def format_figure(value: Any) -> str:
             return "yes" if value else "no"
         case int() | float():
             return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
-        case list():
+        case list() | tuple():
             return "; ".join(map(format_figure, value))
         case dict():
             return ", ".join(f"{name}: {format_figure(each)}" for name, each in value.items())
