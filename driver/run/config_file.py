@@ -34,6 +34,7 @@ def write_config(
         "promises": dict(declared.promises),
         "survives": tuple(declared.survives),
         "needs_majority": declared.needs_majority,
+        "most_voters": declared.most_voters,
         "peers_talk": declared.peers_talk,
         "election_timeout_s": traits.election_timeout_s[1],
         "reads": traits.reads,

@@ -134,6 +134,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     promises: dict[str, str] = {}
     survives: tuple[str, ...] | None = None
     needs_majority: bool | None = None
+    most_voters: int | None = None
     peers_talk: bool | None = None
     election_timeout_s: float | None = None
     reads: str | None = None

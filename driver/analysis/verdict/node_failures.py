@@ -108,6 +108,7 @@ class _NodeJudge:
         self._facts = facts = recording.facts
         self._settings = recording.settings
         self._nodes = list(recording.config.nodes)
+        self._voter_count = min(len(self._nodes), recording.config.most_voters or len(self._nodes))
         self._monitor = monitor = recording.counters
         self._log = log = recording.log
 
@@ -235,7 +236,8 @@ class _NodeJudge:
         roles = self._find_roles(NEVER)
         running = [node for node in self._facts.running or () if node in self._nodes and roles[node] == "voter"]
         healthy = [node for node in running if node not in damaged]
-        if 2 * len(healthy) > len(self._nodes):
+        # If only some nodes vote, each of the missing ones may be a voter.
+        if 2 * (len(self._nodes) - len(healthy)) < self._voter_count:
             waited_s = self._settings.start_timeout_s
             majority = f"{', '.join(healthy)} ran {self._describe_end()}, a majority"
             disturbance = self._describe_disturbance(waited_s)

@@ -118,6 +118,13 @@ def test_a_majority_that_runs_and_does_not_serve_is_invalid():
     assert "n1, n2, n3 ran after the last heal, a majority, and no quorum served clients within 60 s" in sentence
 
 
+@pytest.mark.parametrize(("most_voters", "is_blamed"), [(None, True), (3, False)])
+def test_three_of_five_nodes_need_not_serve_if_the_other_two_may_be_the_voters(most_voters, is_blamed):
+    facts = RunFacts(began_ns=0, ended_ns=9 * S, health_after=False, final_reads=UNREAD, running=list(NODES))
+    plan = {"nodes": dict.fromkeys([*NODES, "n4", "n5"], ("", None)), "most_voters": most_voters}
+    assert [result.valid for result in check_recovery(make_recording(facts, plan))] == [Valid.NO] * is_blamed
+
+
 @pytest.mark.parametrize(
     ("counts", "spent", "is_blamed"),
     [({"hits": 7, "removed": True}, [], True), ({"hits": 7}, ["r1"], True), ({"hits": 7}, [], False)],
