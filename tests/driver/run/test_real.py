@@ -116,10 +116,10 @@ def test_every_peer_packet_on_the_veths_is_in_packets_pcapng_and_nothing_else_is
 
 
 def test_a_run_without_faults_disturbs_nothing(tmp_path: Path):
-    _, results = execute(config(), tmp_path, Quiet())
+    folder, results = execute(config(), tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
     assert results.leader_before == results.leader_after is not None
-    counters = results.monitor
+    counters = folder.read("monitor.json")
     assert counters["queue_kernel_dropped"] == counters["queue_user_dropped"] == counters["truncated"] == 0
     assert counters["recorder"]["packets"] == counters["packets"] > 0
     assert results.operations["write"].ok > 0
@@ -147,7 +147,7 @@ def test_faults_are_done_and_healed_and_the_verdict_stands(tmp_path: Path):
     assert results.leader_after.term > results.leader_before.term
     said = [event for event in map(orjson.loads, folder.events.read_bytes().splitlines()) if event["event"] == "status"]
     assert [event["node"] for event in said if event["role"] == "leader"][-1] == results.leader_after.leader
-    assert (folder.path / "nodes" / kill["nodes"][0] / "stdout.log").read_text().count("--- start") == 2
+    assert (folder.path / "nodes" / kill.nodes[0] / "stdout.log").read_text().count("--- start") == 2
 
 
 def test_transparent_nodes_know_each_other_by_their_real_addresses(tmp_path: Path):
@@ -169,7 +169,7 @@ def test_cap_choice_of_etcd_is_seen(options: dict[str, Any], verdict: str, label
     settings = config(options=options, faults=faults, duration_s=7.0, rate=RATE, clients=9, op_timeout_s=0.25)
     folder, results = execute(settings, tmp_path, Quiet())
     assert results.valid.value == verdict, results.sentences
-    causes = [explanation["blame"] for explanation in results.explanations]
+    causes = [explanation.blame for explanation in results.explanations]
     assert bool(causes) == bool(options)
     assert all("(serializable=true) answers reads without a quorum" in cause for cause in causes)
     assert any("became leader" in log.read_text() for log in folder.path.glob("nodes/*/stdout.log"))
