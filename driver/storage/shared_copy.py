@@ -46,7 +46,7 @@ _CLIENTS_CAPTURE = "clients.pcapng"
 _PLAIN_FILES = (MARK, CONFIG, "plan.json", "events.jsonl", "monitor.json", MONITOR_CONFIG_FILE, RESULTS)
 _FILES_WITH_OPERATIONS = ("history.jsonl", "applications.jsonl", STORES)
 _PLAIN_RESULTS = (
-    "valid", "verdicts", "config", "began_ns", "ended_ns", "interrupted", "disturbed", "faults", "rule_windows",
+    "valid", "verdicts", "settings", "began_ns", "ended_ns", "interrupted", "disturbed", "faults", "rule_windows",
     "outages", "monitor", "operations", "latency_ms", "leader_before", "leader_after", "connection_waits",
     "node_outages", "longest_failover_ms",
 )  # fmt: skip
