@@ -218,7 +218,7 @@ def test_a_capture_that_breaks_off_says_so_wherever_it_is_read(capsys: pytest.Ca
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore:raftmon left out the run's system")
+@pytest.mark.filterwarnings("ignore:raftmon left out")
 @pytest.mark.parametrize("config", ["[]", "3", '{"config": 3, "nodes": [1]}', '{"config": [], "nodes": null}'])
 def test_explain_bears_a_configuration_of_other_types(config: str, capsys: pytest.CaptureFixture[str], tmp_path: Path):
     assert main(["run", "--system", "memory", "--duration", "1", "--store", str(tmp_path), "--json"]) == 0

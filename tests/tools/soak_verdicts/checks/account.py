@@ -112,7 +112,7 @@ def _check_change(evidence: Evidence, change: RoleChange) -> Iterator[str]:
 def _check_reason(evidence: Evidence, change: RoleChange, logged: LoggedRole) -> Iterator[str]:
     if logged.cause != _LOGGED_CAUSES.get(change.reason, logged.cause):
         yield f"the log has another reason than {change.reason}"
-    elif change.deposers and logged.deposer not in change.deposers:
+    elif change.deposers and logged.deposer not in [(each.kind, each.term, each.source) for each in change.deposers]:
         yield "another message deposed the leader"
 
     # Neither timer runs out before an election timeout. A starved or restarted node may make up for some ticks.
