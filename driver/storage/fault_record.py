@@ -177,7 +177,7 @@ class FaultRecord(msgspec.Struct):
     @property
     def quote(self) -> str:
         """Its name, and what it did."""
-        is_named = self.sentence == self.name or self.sentence.startswith((f"{self.label}:", "rule "))
+        is_named = self.did == self.name or (self.did or "").startswith((f"{self.label}:", "rule "))
         return self.sentence if is_named else f"{self.name}: {self.sentence}"
 
     @property

@@ -17,7 +17,7 @@ from raftmon.monitor.stored_counters import Counters, RuleHitsRow, RuleWindowRow
 
 _REWRITTEN = """
     SELECT id, time_ns, kind, source, target, reject, last_packet, verdict FROM messages
-    WHERE time_ns BETWEEN ? AND ? AND target = ? AND grp = ? AND verdict LIKE '%rewrite %term % -> %'
+    WHERE time_ns BETWEEN ? AND ? AND target = ? AND grp = ? AND action IS NOT NULL
 """
 _FORGED = "SELECT * FROM forged WHERE time_ns BETWEEN ? AND ? AND target = ? AND delivered"
 _DELIVERY_NS = 1_000_000_000  # a forged message is dated by its arrival, when its rule may be spent already
@@ -49,8 +49,7 @@ def list_altered(
     """Yield the messages with a rewritten term, and the forged ones, that the monitor sent to a node in a period."""
     for row in wire.execute(_REWRITTEN, (*period_ns, target, group)).fetchall():
         term = find_rewritten_term(row["verdict"])
-        received_ns = find_received_ns(row["id"])
-        if term is not None and received_ns is not None:
+        if term is not None and (received_ns := find_received_ns(row["id"])) is not None:
             fields = (row["kind"], term, row["source"], target, bool(row["reject"]), row["last_packet"])
             rules = _find_rules(counters, row, kind=row["kind"])
             yield AlteredMessage(received_ns, *fields, REWRITTEN, rules, row["id"])

@@ -6,11 +6,11 @@ the record then names.
 
 from __future__ import annotations
 
-import contextlib
 import math
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping
+from numbers import Real
 from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.histories.operation import LAST_READS, Outcome
@@ -126,12 +126,20 @@ def _upgrade_outage(outage: dict[str, Any], results: Mapping[str, Any]) -> dict[
     if "at_least" in outage:
         return {"during": {}, **outage}
 
-    at_least = False
-    with contextlib.suppress(KeyError, TypeError, AttributeError):  # the run did not get that far
-        duration_s = results.get("config", {}).get("duration_s") or math.inf
-        work_s = min((results["ended_ns"] - results["began_ns"]) / 1e9, duration_s)
-        at_least = abs(outage["start_s"] + outage["ms"] / 1000 - work_s) <= _ROUNDING_S
+    match results, outage:
+        case {"began_ns": int(began_ns), "ended_ns": int(ended_ns)}, {"start_s": Real(), "ms": Real()}:
+            work_s = min((ended_ns - began_ns) / 1e9, _read_duration_s(results))
+            at_least = abs(outage["start_s"] + outage["ms"] / 1000 - work_s) <= _ROUNDING_S
+        case _:  # the run did not get that far
+            at_least = False
     return {"during": {}, "at_least": at_least, **outage}
+
+
+def _read_duration_s(results: Mapping[str, Any]) -> float:
+    match results:
+        case {"config": {"duration_s": float(duration_s) | int(duration_s)}} if duration_s:
+            return duration_s
+    return math.inf
 
 
 def _upgrade_checker(name: str, stored: Any) -> Any:
