@@ -105,7 +105,8 @@ def test_only_the_recording_reads_results():
 def test_only_the_recording_reads_the_monitors_counters():
     places = scan(find_readers_of_counters, "COUNTERS_FILE", "monitor.json")
     writers = ["driver/search/debugger/faults.py", "monitor/process.py"]
-    assert sorted(place.partition(":")[0] for place in places) == sorted(["driver/storage/recording.py", *writers])
+    others = [*writers, "driver/analysis/account/reading.py"]  # it only asks whether the file has changed
+    assert sorted(place.partition(":")[0] for place in places) == sorted(["driver/storage/recording.py", *others])
 
 
 @pytest.mark.slow

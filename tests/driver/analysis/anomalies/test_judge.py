@@ -218,7 +218,6 @@ def test_the_three_witnesses_stand_side_by_side():
     assert found.nodes == (
         "n2 ended at +3.000 s, started at +4.000 s; log up to 9 before, 3 after; its disk lost 2 B of x",
     )
-    assert found.to_json()["blame"] == found.blame
 
 
 def test_a_read_that_lacks_what_a_quorum_had_before_it_began():

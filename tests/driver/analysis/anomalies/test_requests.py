@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from msgspec import to_builtins
 
 from raftmon.driver.analysis.anomalies.collect import collect
 from raftmon.driver.analysis.anomalies.explain import explain
@@ -25,7 +26,7 @@ LEASE = 0xABC
 def explain_run(checker, operations, wire, events=(), version="3.6.18"):
     history = History(operations)
     evidence = collect(checker.check(history), history, wire, RunLog(events), {}, 0)
-    return explain(evidence, StoredSettings(system="etcd", server=f"/cache/etcd@{version}/etcd")).to_json()
+    return to_builtins(explain(evidence, StoredSettings(system="etcd", server=f"/cache/etcd@{version}/etcd")))
 
 
 def name_bugs(explanation):

@@ -296,7 +296,7 @@ def test_a_slow_link_without_a_rule_is_given_with_the_monitors_measured_delay(mo
     (folder.path / "packets.pcapng").write_bytes(find_capture("slow-to").read_bytes())
     decode_capture(folder.path / "packets.pcapng", folder.path / "messages.sqlite", NAMES)
     folder.save("config.json", {"config": {"workload": "register"}})
-    folder.save("results.json", {"valid": "valid", "config": {"workload": "register"}, "monitor": monitor})
+    folder.save("results.json", {"valid": "valid", "config": {"system": "etcd"}, "monitor": monitor})
 
     reason = diagnose.diagnose_if_readable(Recording(folder)).findings[0].reason
     assert reason.startswith(f"probably raftmon itself: no rule on this link explains it{clause}")

@@ -11,8 +11,8 @@ from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage import shared_copy
 from raftmon.driver.storage.fault_record import CutPeriod, FaultRecord
-from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import Results
 from raftmon.setup.util.events import ClientsStalled, NodeKilled, NodeStarted, Status
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
@@ -119,11 +119,10 @@ def test_a_freeze_of_the_whole_run_is_no_time_of_a_fault(measure, freezes, kinds
 
 def test_a_copy_to_share_has_no_error_that_an_incident_quotes(measure):
     downtime = measure(["write"], lambda _, _f, at_ms: 2000 <= at_ms < 6000 and "the value is hunter2")
-    results = {"incidents": [each.to_json() for each in downtime.incidents]}
-    assert "hunter2" in json.dumps(results)
-    (incident,) = shared_copy._drop_evidence(results)["incidents"]
-    assert "hunter2" not in json.dumps(incident)
-    assert Incident.from_json(incident).ms == downtime.incidents[0].ms
+    assert "hunter2" in json.dumps(downtime.incidents[0].to_json())
+    (incident,) = shared_copy._drop_evidence(Results(incidents=list(downtime.incidents))).incidents
+    assert "hunter2" not in json.dumps(incident.to_json())
+    assert incident.ms == downtime.incidents[0].ms
 
 
 def kill(node, start_ms):
