@@ -89,7 +89,7 @@ def _ask_serve(run: Path) -> tuple[Answer, Answer]:
     """Return the run's row in the list of runs, and the report in the frame of its own page."""
     name = f"{run.parent.name}/{run.name}"
     with TestClient(application(run.parents[1], _TOKEN), base_url="http://127.0.0.1:1234") as browser:
-        rows = browser.get("/", params={"token": _TOKEN}).text.split("<tr>")
+        rows = re.split(r"<tr\b", browser.get("/", params={"token": _TOKEN}).text)
         (framed,) = re.findall(r'<iframe src="([^"]+)"', browser.get(f"/run/{quote(name)}").text)
         page = browser.get(framed).text
     row = next((row for row in rows if name in html.unescape(row)), "")

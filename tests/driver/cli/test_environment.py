@@ -54,9 +54,9 @@ def test_latest_that_points_out_of_the_store_is_not_followed(tmp_path):
 
 
 @pytest.mark.sandbox
-@pytest.mark.parametrize("words", [["test", "sanity"], ["compare", "--systems", "memory"]], ids=lambda words: words[0])
+@pytest.mark.parametrize("words", [["test", "sanity"], ["sweep", "--systems", "memory"]], ids=lambda words: words[0])
 def test_what_a_command_started_ends_with_it(tmp_path, words):
-    more = ["--system", "memory"] if words[0] == "test" else ["--", "--fault", "none", "--duration", "60"]
+    more = ["--system", "memory"] if words[0] == "test" else ["--", "--duration", "60"]
     command = command_line(*words, "--store", tmp_path, *more)
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     started = []
