@@ -87,7 +87,8 @@ def test_a_monitor_that_starved_during_the_wait_is_named_in_place_of_a_trait(sta
     network = SteeredNetwork.__new__(SteeredNetwork)
     network.now = lambda: 100 * 10**9
     network.patience_s = 10
-    network.monitor = SimpleNamespace(stats=lambda: {"messages": {}, "load": {"starved_ns": starved_ns}})
+    load = {"wait_ms": {}, "busy": 0, "busy_most": 0, "starved_ns": starved_ns}
+    network.monitor = SimpleNamespace(stats=lambda: {"messages": {}, "load": load})
     network.cluster = SimpleNamespace(inner=SimpleNamespace(restarted=dict))
     network.traits = TRAITS
     network.messages = lambda *_, after: [LEADS, STANDS]

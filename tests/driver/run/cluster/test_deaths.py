@@ -51,7 +51,7 @@ def test_an_exit_is_not_forgotten_if_the_driver_acts_on_the_node(simulation, the
     getattr(cluster, then)("n2")
 
     assert len(read_events(cluster.folder, "node died")) == 1
-    assert [row["stayed_down"] for row in cluster.list_exits()] == [then == "kill"]
+    assert [row.stayed_down for row in cluster.list_exits()] == [then == "kill"]
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_a_stop_fails_by_a_crash_or_a_hang(simulation, handler, how):
     for node in ("n1", "n2", "n2"):
         cluster.stop(node, grace_s=0 if node == "n2" and how == "hang in a stop" else 30)
 
-    assert [(row["node"], row["how"]) for row in cluster.list_exits()] == ([("n2", how)] if how else [])
+    assert [(row.node, row.how) for row in cluster.list_exits()] == ([("n2", how)] if how else [])
     assert len(list_crashes(Recording(cluster.folder))) == (how == "crash in a stop")
     assert cluster.deaths() == []
 
@@ -108,7 +108,7 @@ def test_a_kill_from_outside_is_a_death_even_after_a_pause_by_a_rule(simulation,
     simulation.processes["n2"].kill()
     simulation.await_end("n2")
 
-    assert [(row["node"], row["exit_code"]) for row in cluster.list_exits()] == [("n2", -signal.SIGKILL)]
+    assert [(row.node, row.exit_code) for row in cluster.list_exits()] == [("n2", -signal.SIGKILL)]
     assert not cluster.lives.is_paused_by_rule("n2")
 
 

@@ -6,7 +6,6 @@ import pytest
 
 from raftmon.adapters.file_check import OTHER_STATUS_FILE, FileReport, LogView
 from raftmon.driver.run.cluster.file_watch import FileMistake, FileWatch
-from raftmon.driver.storage.recording import Recording
 from raftmon.setup.topology import Topology
 from tests.driver.run.cluster.test_leadership import Record
 
@@ -85,13 +84,13 @@ def test_clients_find_in_the_folder_which_status_is_no_acknowledgement(virtual_t
 def test_the_checker_sees_whether_the_recorded_nodes_replicate(virtual_time, tmp_path):
     checker = ScriptedChecker(virtual_time)
     FileWatch(checker, TOPOLOGY, tmp_path / "messages.sqlite")
-    assert Recording(checker).log == LogView()
+    assert checker.read_log() == LogView()
 
     record = Record(tmp_path / "messages.sqlite")
-    assert not Recording(checker).log.is_leaderless
+    assert not checker.read_log().is_leaderless
 
     record.add(1, "MsgVote", "n2", 1)
-    assert Recording(checker).log.is_leaderless
+    assert checker.read_log().is_leaderless
 
     record.add(2, "MsgApp", "n1", 2)
-    assert Recording(checker).log == LogView(set(), {"n1"}, is_leaderless=False)
+    assert checker.read_log() == LogView(set(), {"n1"}, is_leaderless=False)

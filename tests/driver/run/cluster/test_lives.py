@@ -166,10 +166,10 @@ def test_the_kill_of_an_earlier_process_excuses_no_crash(game):
     game.cluster.start("n1")
     assert "n1 killed by rule r1" in game.cluster.acts()[0]
     game.crash("n1")
-    assert [(row["node"], row["exit_code"]) for row in game.cluster.list_exits()] == [("n1", -CRASH)]
+    assert [(row.node, row.exit_code) for row in game.cluster.list_exits()] == [("n1", -CRASH)]
 
     game.cluster.start("n1")
-    assert [row["stayed_down"] for row in game.cluster.list_exits()] == [False]
+    assert [row.stayed_down for row in game.cluster.list_exits()] == [False]
     assert len(game.cluster.crashes()) == 1
 
 
@@ -178,7 +178,7 @@ def test_a_kill_that_comes_too_late_excuses_no_crash(game):
     game.kill_by_rule("n1")
     game.cluster.revive()
     game.cluster.kill("n1")
-    assert [row["node"] for row in game.cluster.list_exits()] == ["n1"]
+    assert [row.node for row in game.cluster.list_exits()] == ["n1"]
 
 
 def test_a_kill_is_known_after_more_signals_than_the_monitor_keeps(tmp_path, monkeypatch):

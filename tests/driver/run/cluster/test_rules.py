@@ -53,9 +53,11 @@ def test_the_counts_of_a_fault_are_the_sum_of_its_rules(simulation, partitioned)
 
 
 def test_a_fault_counts_as_removed_when_its_last_rule_is(simulation, partitioned):
+    del simulation.monitor.lines["cut.2"]
     simulation.monitor.counts["cut.2"]["removed_ns"] = 5
     assert partitioned.find_removal_ns("cut") is None
 
+    del simulation.monitor.lines["cut"]
     simulation.monitor.counts["cut"]["removed_ns"] = 9
     assert partitioned.find_removal_ns("cut") == 9
     assert partitioned.find_removal_ns("another") is None

@@ -50,6 +50,9 @@ class LossyCluster:
         path.mkdir(parents=True, exist_ok=True)
         return path
 
+    def find_removal_ns(self, _name: str) -> None:
+        """No user removes a rule."""
+
     def kill(self, node: str, *, host: bool | None = None) -> None:
         with self.lock:
             self.down.add(node)
