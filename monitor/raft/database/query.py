@@ -136,7 +136,9 @@ def select_messages(
         f"SELECT {MESSAGE_COLUMNS} FROM messages m JOIN channels c ON c.id = m.channel "
         f"WHERE {condition.sql} ORDER BY m.id" + (f" LIMIT {int(limit)}" if limit is not None else "")
     )
-    yield from connection.execute(sql, condition.parameters)
+    # "yield from" would close the cursor at the generator's end, which raises if Ctrl-C has closed the database first.
+    for row in connection.execute(sql, condition.parameters):  # noqa: UP028
+        yield row
 
 
 def select_forged(connection: sqlite3.Connection, wanted: Filter, zero_ns: int | None = None) -> list[sqlite3.Row]:

@@ -127,6 +127,17 @@ def test_a_record_of_todays_format_that_lacks_a_column_is_nobodys(tmp_path: Path
         open_store(path)
 
 
+def test_a_listing_that_was_cut_short_can_be_discarded_after_its_database_is_closed(tmp_path: Path) -> None:
+    store = MessageStore(tmp_path / "m.sqlite")
+    store.add_channels([message("MsgApp").channel])
+    store.add(message("MsgApp", term=5))
+    store.finish([], {}, [])
+    with contextlib.closing(open_store(tmp_path / "m.sqlite")) as connection:
+        listing = select_messages(connection, Filter())
+        assert next(listing)["term"] == 5
+    listing.close()
+
+
 def test_numbers_beyond_63_bits_are_kept_as_the_largest(tmp_path: Path) -> None:
     store = MessageStore(tmp_path / "m.sqlite")
     store.add_channels([message("MsgApp").channel])
