@@ -243,7 +243,6 @@ def test_an_interactive_run_has_no_clients_and_records_what_the_user_did(simulat
     assert simulated_run.steps == [
         "starting the cluster",
         "the cluster is ready",
-        STOPPING,
         "judging",
         "writing the report",
     ]
