@@ -14,6 +14,7 @@ from raftmon.driver.storage.older_runs.config import cut_program_quotes
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, json_lines, json_objects
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.file_names import FILES_OF_PROGRAMS
 from raftmon.setup.util.format_versions import check_format
 from raftmon.setup.util.secret_rule import Secret, find_secrets
 from raftmon.setup.util.secret_variables import has_secret, list_secrets, name_program
@@ -26,7 +27,6 @@ ARGUMENTS_LEFT_OUT = "arguments_left_out"
 _COMMANDS = "private-commands.json"
 _COMMANDS_FORMAT = 1
 _FILES_WITH_ARGUMENTS = (CONFIG, "plan.json", RESULTS, "events.jsonl", "applications.jsonl")
-_FILES_OF_PROGRAMS = ("applications.jsonl", "clients.pcapng")
 
 
 class _PrivateCommands(msgspec.Struct):
@@ -138,7 +138,7 @@ def collect_own_texts(recording: Recording) -> set[str] | None:
     which it has not written, unless the key is missing.
     """
     folder = recording.folder
-    has_programs = any((folder.path / name).exists() for name in _FILES_OF_PROGRAMS)
+    has_programs = any((folder.path / name).exists() for name in FILES_OF_PROGRAMS)
     if has_programs or ".py" in recording.settings.workload.lower():
         return None
 

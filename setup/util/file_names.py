@@ -1,4 +1,7 @@
-"""Recognizes the kind of a user's file by its name."""
+"""Recognizes the kind of a file by its name."""
+
+FILES_OF_PROGRAMS = ("applications.jsonl", "clients.pcapng")
+"""A run has one of these if the user's programs were its clients."""
 
 
 def has_suffix(name: object, *suffixes: str) -> bool:
