@@ -327,7 +327,7 @@ class Run:
         self.note_processes()  # computing its hash may end a node
 
     def note_processes(self) -> None:
-        """Note which nodes run, and which programs have ended although nobody asked for it."""
+        """Note which nodes run, and which programs have ended without being asked to."""
         self.note_deaths()
         self.facts.running = list(self.cluster.alive())
         self.facts.exits = self.cluster.list_exits()

@@ -133,7 +133,7 @@ def _play_scenario(request: AttemptRequest) -> AttemptResult:
 
 
 def _preload_modules() -> None:
-    """Import what every attempt needs, and would otherwise import anew."""
+    """Import what every attempt needs, and would otherwise import again."""
     for module in ("structlog", "raftmon.setup.network.namespaces"):
         importlib.import_module(module)
     scenarios()

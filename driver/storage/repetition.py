@@ -40,7 +40,7 @@ def read_repetition(config: Config) -> Repetition | None:
         return Repetition("scenario", config.scenario, _format_scenario_command(config))
     if config.test is None:
         return None
-    # The run may be untrusted, and its reader is told to paste this command.
+    # The run may be untrusted, and its reader will paste this command.
     if config.test.command[:1] not in (("raftmon",), ("pytest",)):
         return Repetition(TEST, config.test.title)
     return Repetition(TEST, config.test.title, format_command(*config.test.command), config.test.folder)

@@ -66,7 +66,7 @@ def format_results(results: Results) -> dict[str, Any]:
 def _format_facts(facts: RunFacts) -> dict[str, Any]:
     content: dict[str, Any] = msgspec.to_builtins(facts, enc_hook=_simplify, builtin_types=(bytes,))
     content["stayed_down"] = msgspec.to_builtins(facts.stayed_down)
-    if facts.clients == FleetStats():  # nobody counted
+    if facts.clients == FleetStats():  # raftmon's clients did not work
         content["clients"] = {}
     return content
 

@@ -207,7 +207,7 @@ def digest_trials(trials: Iterable[Trial], servers: Iterable[str]) -> str:
 
 
 def identify_server(server: str) -> str:
-    """Return a server's name in a ledger. That of a binary has a digest, because it may be built anew."""
+    """Return a server's name in a ledger. That of a binary has a digest, because it may be rebuilt."""
     if "/" in server and Path(server).is_file():
         return f"{server} {hashlib.sha256(Path(server).read_bytes()).hexdigest()[:16]}"
     return server
