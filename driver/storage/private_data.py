@@ -49,7 +49,9 @@ def note_secret(folder: RunFolder) -> None:
 
 
 def has_user_backup(recording: Recording) -> bool:
-    """Whether the nodes got data from outside the run."""
+    """Whether the nodes got data from outside the run. A damaged configuration may have lost the field that says so."""
+    if recording.find_config_damage():
+        return True
     return recording.config.from_backup or bool(recording.settings.options.get("backup"))
 
 
@@ -71,12 +73,7 @@ def _has_secret(recording: Recording) -> bool:
 
 
 def is_private(recording: Recording) -> bool:
-    """Whether the run had a secret or a backup of the user's, or recorded the user's own cluster.
-
-    A damaged configuration may have lost the field that says so, and therefore counts as private.
-    """
-    if recording.find_config_damage():
-        return True
+    """Whether the run had a secret or a backup of the user's, or recorded the user's own cluster."""
     return _has_secret(recording) or has_user_backup(recording) or recording.is_attached
 
 
