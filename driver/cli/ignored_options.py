@@ -21,7 +21,9 @@ from raftmon.setup.process.sandbox import inside
 
 _OF_PROGRAMS = ("--client", "--instances", "--client-timeout", "--client-user")
 _WITH_REPLAY = ("--replay", "--trust", "--store", "--json", "--verbose", "--serve", "--shell", *_OF_PROGRAMS)
-_OF_CLIENTS = ("--clients", "--workload-option", "--keys", "--rate", "--arrival", "--op-timeout", "--pin")
+_OF_CLIENTS = (
+    "--clients", "--workload-option", "--keys", "--rate", "--arrival", "--op-timeout", "--pin", "--fail-over",
+)  # fmt: skip
 _OF_NODES = ("--nodes", "--codec", "--transparent", "--allow-crash", "--keep-data", "--no-record", "--no-monitor")
 _ROUND_TRIPS_PER_CALL = 4  # to connect, to the follower, to the leader, and to a majority
 
@@ -118,6 +120,8 @@ def _find_inapplicable(arguments: argparse.Namespace, plan: RunPlan) -> Iterator
         yield ["--verbose"], "with --json"
 
     yield from _find_inapplicable_to_cluster(plan)
+    if len(plan.topology.nodes) < 2 or (config.pin and "," not in config.pin):
+        yield ["--fail-over"], "on clients that have only one node"
     if config.rate is None:
         yield ["--arrival"], "without --rate"
     if not config.scripts and not config.codecs:

@@ -127,6 +127,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         seed=arguments.seed or "0",
         name=f"reckon-{arguments.system_type}-{arguments.topo_type}-{arguments.failure_type}",
         op_timeout_s=arguments.op_timeout,
+        fail_over=True,
         workload=arguments.workload_type,
         workload_options=tuple(f"{name}={getattr(arguments, name)}" for name in parameters),
         topology=honour_latency(arguments.topo_type, arguments.link_latency),

@@ -32,6 +32,8 @@ def describe_plan(plan: RunPlan, *, is_interactive: bool = False) -> str:
     parts.append("your program" if config.programs else f"{config.duration_s:g} s")
     if config.workload != RunConfig().workload:
         parts.append(f"workload {Path(config.workload).name}")
+    if config.fail_over and not config.programs:
+        parts.append("clients fail over")
     if config.rules:
         parts.append(counted(len(config.rules), "rule"))
     if config.scripts:

@@ -93,6 +93,7 @@ def add_run_options(options: CommandParser) -> None:
     options.add("--arrival HOW", "with --rate: uniform or poisson", default="uniform")
     options.add("--op-timeout T", "how long a client waits for an answer", default="2s")
     options.add("--pin NODE", "all clients talk to this node (default: spread over all)")
+    options.add("--fail-over", "after a call without an answer, a client uses the next node until its own serves again")
     options.add("--lie LIST", "only with --system memory: the anomalies to simulate (stale-read,lost-write,…)")
     options.group("faults and rules")
     options.add(
@@ -170,6 +171,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         op_timeout_s=duration_s(arguments.op_timeout, "--op-timeout"),
         workload=_choose_workload(arguments),
         pin=arguments.pin,
+        fail_over=arguments.fail_over,
         rules=tuple(arguments.rule),
         scripts=tuple(os.path.abspath(path) for path in arguments.rules),
         rule_options=tuple(arguments.rule_option),

@@ -157,12 +157,15 @@ class Requests(NamedTuple):
         """Return the positions of the requests that began in an outage."""
         return self._select(start_ns - _ROUNDING_NS, stop_ns)
 
-    def find_outages(self, zero_ns: int, least_ms: float) -> Iterator[Outage]:
-        """Yield the outages. A call that was open at the last answer says nothing about the time after it."""
+    def find_outages(self, zero_ns: int, least_ms: float, known_nodes: int = 0) -> Iterator[Outage]:
+        """Yield the outages. A call that was open at the last answer says nothing about the time after it.
+
+        Clients that fail over have ``known_nodes``, of which they may never have needed some.
+        """
         answers = np.flatnonzero(self.is_served & (self.until_ns >= zero_ns) & (self.until_ns <= self.end_ns))
         answers = answers[np.argsort(self.until_ns[answers])]
         edges_ns = np.concatenate(([zero_ns], self.until_ns[answers], [self.end_ns]))
-        node_count = len(np.unique(self.asked))
+        node_count = max(len(np.unique(self.asked)), 0 if self.node else known_nodes)
         for position in np.flatnonzero(np.diff(edges_ns) >= least_ms * 1e6).tolist():
             since_ns, stop_ns = edges_ns[position : position + 2].tolist()
             rows = self._select(since_ns, stop_ns)

@@ -105,6 +105,7 @@ class RunConfig(Settings):
             seed=self.seed,
             clients=self.clients,
             pin=self.pin,
+            fail_over=self.fail_over,
             rate=self.rate,
             arrival=self.arrival,
             op_timeout_s=self.op_timeout_s,

@@ -116,6 +116,8 @@ class LoadSpec:
     op_timeout_s: float = 2.0
     duration_s: float | None = None
     """How long the clients work. By default they work until they are stopped."""
+    fail_over: bool = False
+    """Whether a client moves on to the next of those nodes after a call without an answer."""
 
     def __post_init__(self) -> None:
         if self.arrival not in ARRIVALS:

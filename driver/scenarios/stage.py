@@ -173,8 +173,8 @@ class Stage:
     ) -> list[str]:
         """Run clients for ``seconds`` under faults (as for ``--fault``). Return a sentence for each fault.
 
-        ``options`` go to ``clients.working``: ``clients``, ``rate``, ``pin``, ``op_timeout_s`` and the workload's
-        parameters. Paths of fault and workload files are relative to the scenario's folder.
+        ``options`` go to ``clients.working``: ``clients``, ``rate``, ``pin``, ``fail_over``, ``op_timeout_s`` and
+        the workload's parameters. Paths of fault and workload files are relative to the scenario's folder.
         """
         workload = whole_path(workload or self.scenario.workload, self._scenario_folder)
         faults = with_whole_paths(faults, self._scenario_folder)

@@ -39,6 +39,7 @@ class Settings:
     op_timeout_s: float = 2.0
     workload: str = "register"
     pin: str | None = None
+    fail_over: bool = False
     rules: tuple[str, ...] = ()
     scripts: tuple[str, ...] = ()
     strict: bool = False

@@ -22,6 +22,7 @@ from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.spec import LoadSpec
 from raftmon.driver.storage.client_counts import FleetStats
+from raftmon.driver.storage.config import update_settings
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
@@ -69,6 +70,7 @@ class TestClients:
         clients: int = 5,
         rate: float | None = None,
         pin: str | None = None,
+        fail_over: bool = False,
         op_timeout_s: float = 2.0,
         at_least: int = 1,
         **parameters: Any,
@@ -76,7 +78,8 @@ class TestClients:
         """Run the workload ``name`` during the block, which begins after ``at_least`` successful operations.
 
         At the end of the block, the clients finish the operations in flight, and everything is read once through every
-        node. A cluster can have only one ``working`` block, because it has one set of keys.
+        node. A cluster can have only one ``working`` block, because it has one set of keys. With ``fail_over``, a
+        client uses the next node after a call without an answer, until its own node serves again.
         """
         if pin is not None:
             names = [name.strip() for name in pin.split(",")] if isinstance(pin, str) else pin
@@ -89,7 +92,10 @@ class TestClients:
 
         inner = self._cluster.inner
         parameters |= omit_missing_cas(name, parameters, hooks(inner.adapter).client_class())
-        load = LoadSpec(name, parameters, inner.spec.seed, clients, pin, rate, op_timeout_s=op_timeout_s)
+        seed = inner.spec.seed
+        load = LoadSpec(name, parameters, seed, clients, pin, rate, op_timeout_s=op_timeout_s, fail_over=fail_over)
+        if fail_over:  # the outages depend on which nodes the clients could have asked
+            update_settings(inner.folder, fail_over=True, pin=pin)
 
         run = self._cluster.run
         with run.working(load) as fleet:

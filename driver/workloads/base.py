@@ -197,6 +197,8 @@ class WorkloadHooks:
     """Called before the first operation if the system's cas cannot expect a missing key."""
     needs: tuple[type, ...] = ()
     """Capabilities that the system's clients must have."""
+    can_fail_over: bool = False
+    """Whether any call may come from a new connection to another node. A lock or a consumer's position cannot move."""
     own_keys: str = r"([abkst]|set|leases?-|alive-)?\d[\d-]*|lock/lock\d+/.*"
     """A regular expression for the keys that must be missing at its start. They are deleted from a restored backup."""
 

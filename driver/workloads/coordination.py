@@ -391,6 +391,7 @@ class TxnWorkload(WithParameters):
     """
 
     name = "txn"
+    can_fail_over = True
     needs: tuple[type, ...] = (Branches,)
 
     def __init__(self, *, keys: int = 5, most: int = 3, prefix: str = "") -> None:

@@ -69,6 +69,15 @@ def check_client(workload: Workload, client: Any, system: str = "this system") -
             )
 
 
+def check_fail_over(workload: Workload) -> None:
+    """Raise InputError unless the workload's clients can change their node between any two calls."""
+    if not workload_hooks(workload).can_fail_over:
+        raise InputError(
+            f"the clients of the workload {workload.name} cannot fail over, because their calls may depend on one "
+            "connection: let them stay on their nodes, or choose a workload such as register (docs/workloads.md)"
+        )
+
+
 def fit_to_system(workload: Workload, adapter: Adapter) -> None:
     """Keep a workload from planning calls that the system's clients would refuse without sending them."""
     if not hooks(adapter).cas_creates:

@@ -35,6 +35,7 @@ class RegisterWorkload(WithParameters):
     """
 
     name = "register"
+    can_fail_over = True
 
     def __init__(
         self,
@@ -142,6 +143,7 @@ class UniformWorkload(WithParameters):
     """
 
     name = "uniform"
+    can_fail_over = True
 
     def __init__(
         self,
@@ -202,6 +204,7 @@ class ReadsWorkload(WithParameters):
     """
 
     name = "reads"
+    can_fail_over = True
     needs: tuple[type, ...] = (PastReads, Revision)
 
     def __init__(
@@ -278,6 +281,7 @@ class SetWorkload(WithParameters):
     """
 
     name = "set"
+    can_fail_over = True
 
     def __init__(
         self, *, size: int = 200, sets: int = 1024, reads: float = 0.3, at_once: int = 256, prefix: str = ""
@@ -372,6 +376,7 @@ class AppendWorkload(WithParameters):
     """
 
     name = "append"
+    can_fail_over = True
     needs: tuple[type, ...] = (Transactions,)
 
     def __init__(self, *, keys: int = 5, most: int = 4, length: int = 32) -> None:
@@ -458,6 +463,7 @@ class BankWorkload(WithParameters):
     """
 
     name = "bank"
+    can_fail_over = True
     needs: tuple[type, ...] = (Transactions,)
 
     def __init__(self, *, accounts: int = 8, balance: int = 100, most: int = 10, reads: float = 0.4) -> None:

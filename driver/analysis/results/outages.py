@@ -14,6 +14,7 @@ from raftmon.driver.analysis.incidents.phases import Investigation
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.outages import OUTAGE_MS, read_requests
+from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind, order_incidents
 from raftmon.driver.storage.recording import Recording
@@ -69,7 +70,10 @@ def add_outages(
     timeout_ns = round(recording.settings.op_timeout_s * 1e9)
     waits = [(each.start_ns, each.stop_ns, each.at_least) for each in facts.connection_waits if each.is_outage]
     everyone = list(read_requests(history, timeout_ns, work_ended_ns(recording.settings, facts), waits))
-    found = [(requests, outage) for requests in everyone for outage in requests.find_outages(account.zero_ns, least_ms)]
+    known_nodes = _count_known_nodes(recording.settings)
+    found = []
+    for requests in everyone:
+        found += [(requests, outage) for outage in requests.find_outages(account.zero_ns, least_ms, known_nodes)]
     refusals = list(find_refused_writes(everyone[0], account.zero_ns))
     if not found and not refusals:
         return Downtime()
@@ -110,6 +114,13 @@ def add_outages(
     node_rows = sorted((row for row in rows if row.node), key=lambda row: row.start_s)
     outages = [row for row in rows if not row.node]
     return Downtime(order_incidents(incidents), outages, node_rows, of_writes)
+
+
+def _count_known_nodes(settings: StoredSettings) -> int:
+    """Return among how many nodes the clients fail over, or 0 if each stays on its node."""
+    if not settings.fail_over or settings.programs:
+        return 0
+    return len(settings.pin.split(",")) if settings.pin else settings.nodes
 
 
 def _measure_news_ms(incident: Incident, of_cluster: Sequence[Incident]) -> tuple[float, float]:

@@ -21,7 +21,7 @@ from raftmon.driver.run.clients.latency import percentile_ms
 from raftmon.driver.run.spec import ClusterSpec, LoadSpec
 from raftmon.driver.storage.client_counts import FleetStats, NodeCounts
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.workloads.registry import workload
+from raftmon.driver.workloads.registry import check_fail_over, workload
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import UserCodeFailed
 from raftmon.setup.process.limits import start_limit_s
@@ -139,7 +139,9 @@ def host_configs(spec: ClusterSpec, load: LoadSpec, folder: Path) -> list[HostCo
     adapter = spec.make_adapter()
     if hooks(adapter).one_host and len(names) > 1:
         raise InputError(f"the system {spec.system} lives inside one client host: use --client-hosts 1")
-    workload(load.workload, load.parameters)  # checks the parameters
+    work = workload(load.workload, load.parameters)  # checks the parameters
+    if load.fail_over:
+        check_fail_over(work)
 
     nodes = topology.nodes
     if not nodes:

@@ -29,6 +29,7 @@ from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.run.clients.host_config import HostConfig
+from raftmon.driver.run.clients.node_choice import NodeChooser
 from raftmon.driver.run.clients.stalls import StallDetector
 from raftmon.driver.run.clients.worker import ClientThread, StartSignal
 from raftmon.driver.storage.client_counts import NodeCounts
@@ -119,8 +120,10 @@ class _Host:
             return open_client(adapter, node, timeout_s, config.topology)
 
         connect = {node.name: functools.partial(connect_to, node) for node in config.nodes}
+        chooser = NodeChooser(load.select_nodes(list(connect))) if load.fail_over else None
         self.workers = [
-            ClientThread(config, slot, connect, work, self._writer, self._start_signal) for slot in config.slots
+            ClientThread(config, slot, connect, work, self._writer, self._start_signal, chooser)
+            for slot in config.slots
         ]
 
         gc.freeze()  # imports and set-up are not garbage
@@ -237,7 +240,8 @@ class _Host:
         nodes: dict[str, NodeCounts] = {}
         buckets: Counter[int] = Counter()
         for worker in self.workers:
-            nodes.setdefault(worker.node, NodeCounts()).add(worker.counts)
+            for node, counts in worker.counts.items():
+                nodes.setdefault(node, NodeCounts()).add(counts)
             buckets.update(worker.buckets.copy())
 
         new_latencies = {str(number): count for number, count in (buckets - self._reported_buckets).items()}

@@ -3,7 +3,8 @@
 The checkers assume that a call takes effect at most once, and a successful one between its two recorded times. So no
 call is retried, and an error counts as *fail* only if the adapter is certain.
 
-A *slot* is one of the run's ``--clients``. A *process* is its id in the history, until an outcome is unknown.
+A *slot* is one of the run's ``--clients``. A *process* is its id in the history, until an outcome is unknown, or
+the client fails over to another node (node_choice.py).
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from raftmon.driver.histories.event_writer import EventWriter, said, why_not_rec
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.clients.host_config import HostConfig, arrivals_ns
 from raftmon.driver.run.clients.latency import bucket
+from raftmon.driver.run.clients.node_choice import NodeChooser
 from raftmon.driver.storage.client_counts import NodeCounts
 from raftmon.driver.workloads.base import Call, OperationResult, Workload, hooks, slot_random
 from raftmon.driver.workloads.registry import check_client, leave_out
@@ -136,6 +138,13 @@ class ClientSession:
             self._client.process = self.process
         return self._client
 
+    def move(self, node: str, connect: Callable[[], Any]) -> None:
+        """Send the next calls to another node, as another process: some systems order only a connection's calls."""
+        self.close()
+        self.process += self._process_step
+        self._connect = connect
+        self._invocation_fields["node"] = node
+
     def perform(self, call: Call, call_ns: int, more: Mapping[str, Any] = MappingProxyType({})) -> CallResult:
         """Execute a call that began at ``call_ns``, and record its invocation and its completion.
 
@@ -219,10 +228,11 @@ class ClientSession:
 class ClientThread(threading.Thread):
     """The thread of one slot. The process id of its ``session`` starts as ``slot``, and grows by ``total_slots``.
 
-    Only this thread writes ``counts`` and ``buckets`` (latencies). Others may read them at any time. ``connect`` has a
-    function for each node, which takes another timeout than the operations' as its optional argument. ``refused`` is
-    the node's error if it refuses clients while others serve them. ``left_out`` describes what the workload leaves
-    out, because the system's clients do not support it.
+    Only this thread writes ``counts`` (by node) and ``buckets`` (latencies). Others may read them at any time.
+    ``connect`` has a function for each node, which takes another timeout than the operations' as its optional argument.
+    ``refused`` is the node's error if it refuses clients while others serve them. ``left_out`` describes what the
+    workload leaves out, because the system's clients do not support it. With a ``chooser``, the client fails over from
+    its ``node``.
     """
 
     def __init__(
@@ -233,12 +243,13 @@ class ClientThread(threading.Thread):
         workload: Workload,
         writer: EventWriter,
         start_signal: StartSignal,
+        chooser: NodeChooser | None = None,
     ) -> None:
         super().__init__(name=f"slot-{slot}", daemon=True)
         load = config.load
         self.slot = slot
         self.node = config.targets[slot]
-        self.counts = NodeCounts()
+        self.counts = {node: NodeCounts() for node in (chooser.nodes if chooser else [self.node])}
         self.buckets: dict[int, int] = {}
         self.connected = threading.Event()
         self.failure: BaseException | None = None
@@ -255,6 +266,11 @@ class ClientThread(threading.Thread):
         self._workload = workload
         self._hooks = hooks(workload)
         self._start_signal = start_signal
+
+        self._chooser = chooser
+        self._connect = connect
+        self._current_node = self.node
+        self._was_served = True
 
         self._plan = workload.slot(slot, load.clients, slot_random(load.seed, slot))
         self._arrivals: Iterator[int] | None = None
@@ -390,8 +406,14 @@ class ClientThread(threading.Thread):
 
     def _execute(self, call: Call, call_ns: int, due_ns: int | None) -> bool:
         """Execute one operation. Return whether the node served it (a cas that found another value counts)."""
+        if self._chooser is not None:
+            self._choose_node(self._chooser, call_ns)
         result = self.session.perform(call, call_ns, {} if due_ns is None else {"due_ns": due_ns})
-        counts = self.counts
+        if self._chooser is not None:
+            self._chooser.report(self._current_node, call_ns, result.return_ns, has_served=result.served)
+            self._was_served = result.served
+
+        counts = self.counts[self._current_node]
         if result.outcome is Outcome.OK:
             counts.ok += 1
             counts.last_ok_ns = result.return_ns
@@ -405,3 +427,13 @@ class ClientThread(threading.Thread):
             counts.info += 1
         self._plan.observe(result.call, result.outcome, result.seen)
         return result.served
+
+    def _choose_node(self, chooser: NodeChooser, now_ns: int) -> None:
+        """Move the session to the node that gets the next call."""
+        if self._was_served:
+            node = chooser.choose_after_answer(self.node, self._current_node, now_ns)
+        else:
+            node = chooser.choose_after_failure(self._current_node)
+        if node != self._current_node:
+            self._current_node = node
+            self.session.move(node, self._connect[node])

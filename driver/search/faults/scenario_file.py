@@ -116,7 +116,7 @@ def _work_arguments(config: RunConfig) -> Iterator[str]:
     defaults = RunConfig()
     yield f"{config.duration_s:g}"
     yield f"clients={config.clients}"
-    for name in ("rate", "pin", "op_timeout_s"):
+    for name in ("rate", "pin", "fail_over", "op_timeout_s"):
         if (value := getattr(config, name)) != getattr(defaults, name):
             yield f"{name}={value!r}"
     yield from (f"{name}={value!r}" for name, value in config.workload_parameters().items())

@@ -240,3 +240,24 @@ def test_an_outage_of_the_cluster_says_if_the_clients_tried_one_node(measure, no
     (incident,) = measure(*(ask(node, 1000, 3000) for node in nodes), final_read, members=("n1", "n2", "n3")).incidents
     assert (incident.node, incident.only_asked) == (None, only_asked)
     assert ("; the clients asked only n1" in Incident.from_json(incident.to_json()).describe()) == bool(only_asked)
+
+
+def fail_over_from_n1(silent_until_ms):
+    """Yield the requests of one client, which tries its silent node again a second after each timeout."""
+    at_ms, retry_ms = 0, 0
+    while at_ms < 9000:
+        node = "n1" if at_ms >= retry_ms else "n2"
+        if node == "n1" and 1000 <= at_ms < silent_until_ms:
+            yield Operation(0, "read", "k", None, at_ms * MS, (at_ms + 2000) * MS, Outcome.FAIL, node=node)
+            at_ms, retry_ms = at_ms + 2000, at_ms + 3000
+        else:
+            yield Operation(0, "read", "k", 1, at_ms * MS, (at_ms + 1) * MS, Outcome.OK, node=node)
+            at_ms += 100
+
+
+def test_a_client_that_tries_its_node_again_shows_one_outage_of_that_node_and_none_of_the_cluster(measure, tmp_path):
+    RunFolder(tmp_path).save("config.json", {"config": {"nodes": 3, "fail_over": True}})
+    downtime = measure(fail_over_from_n1(silent_until_ms=6500))
+    assert [(each.node, each.start_s, each.end_s, each.at_least) for each in downtime.incidents] == [
+        ("n1", 1.0, 7.001, False)
+    ]

@@ -161,7 +161,8 @@ def test_an_open_loop_counts_latency_from_when_the_operation_should_have_started
 
 def test_counts_are_of_outcomes(tmp_path):
     worker, _, _ = work(tmp_path, [None, Definite("no"), Indefinite("?"), None])
-    assert (worker.counts.ok, worker.counts.fail, worker.counts.info) == (2, 1, 1)
+    (counts,) = worker.counts.values()
+    assert (counts.ok, counts.fail, counts.info) == (2, 1, 1)
 
 
 HOLDS_ITSELF: list = []
