@@ -56,6 +56,7 @@ from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, 
 from raftmon.driver.storage.output_kinds import COMPARISON_TABLE, FIGURE
 from raftmon.driver.storage.run_folder import PLOTS, check_store
 from raftmon.driver.trials.matrix import Matrix, asked_system
+from raftmon.driver.trials.sweep import began_with_fail_over
 from raftmon.driver.trials.tables import csv_text, exit_status
 from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.driver.wrapping import print_wrapped
@@ -268,7 +269,8 @@ def _plan_comparison(arguments: argparse.Namespace) -> Comparison:
     matrix = matrix.change(workloads=("uniform",), options=(*list_compared_options(left_out), *options))
     if not fault:
         matrix = matrix.change(faults=tuple(FAILURES[name] for name in COMPARED))
-    return Comparison(matrix, fault, has_reckons_timers=True)
+    has_reckons_clients = left_out.isdisjoint(("--workload", "--client", "--pin", "--fail-over"))
+    return Comparison(matrix, fault, has_reckons_timers=True, has_reckons_clients=has_reckons_clients)
 
 
 def _compare_systems(arguments: argparse.Namespace) -> int:
@@ -291,7 +293,8 @@ def _compare_systems(arguments: argparse.Namespace) -> int:
     if arguments.json:
         print_json({system: [run.to_json() for run in runs if run.system == system] for system in matrix.systems})
     else:
-        print_wrapped(describe_shared_settings(plans) + "\n")
+        fail_over = began_with_fail_over(locate_comparison(matrix, arguments.store))
+        print_wrapped(describe_shared_settings(plans, fail_over=fail_over) + "\n")
         _print_comparison(runs, OUTAGE if why_no_failovers else FAILOVER)
     for run in runs:
         for warning in run.warnings:

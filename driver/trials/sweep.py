@@ -37,9 +37,14 @@ KEEP = ("all", "failed", "thin")
 
 
 class StoredMatrix(Matrix, frozen=True):
-    """The content of ``matrix.json``. ``peers`` was the default kind of kill when the sweep began."""
+    """The content of ``matrix.json``. ``peers`` was the default kind of kill when the sweep began.
+
+    ``fail_over`` is true if the command chose such clients by itself. It is no option of the matrix, because the digest
+    must also find the ledger of a release whose clients stayed on their nodes.
+    """
 
     peers: Peers = DEFAULT_PEERS
+    fail_over: bool = False
 
 
 class Sweep(Ledger):
@@ -49,11 +54,13 @@ class Sweep(Ledger):
         super().__init__(folder / "ledger.sqlite")
         self.folder = folder
         self.matrix = stored.change()
-        self._kill_options = () if stored.peers == DEFAULT_PEERS else ("--peers", stored.peers)
+        self._first_options = [] if stored.peers == DEFAULT_PEERS else ["--peers", stored.peers]
+        if stored.fail_over:
+            self._first_options.append("--fail-over")
 
     def list_cells(self) -> list[Cell]:
-        """Return all cells, with the kind of kill with which the sweep began."""
-        return [replace(cell, options=(*self._kill_options, *cell.options)) for cell in self.matrix.cells()]
+        """Return all cells, with the kind of kill and the clients with which the sweep began."""
+        return [replace(cell, options=(*self._first_options, *cell.options)) for cell in self.matrix.cells()]
 
     def run(self, pool: TrialPool, missing: Sequence[Trial], keep: str = "all") -> Iterator[tuple[Cell, RunRow, str]]:
         """Execute the missing trials. Yield each one's cell and row, and a text on how far the sweep has come."""
@@ -74,8 +81,8 @@ def _format_duration(seconds: float) -> str:
     return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
 
 
-def open_sweep(store: Path, name: str | None, matrix: Matrix | None, *, resume: bool) -> Sweep:
-    """Return the sweep with that name in the store. It is created if it is new.
+def open_sweep(store: Path, name: str | None, matrix: Matrix | None, *, resume: bool, fail_over: bool = False) -> Sweep:
+    """Return the sweep with that name in the store. If it is new, it is created with ``fail_over``.
 
     Without a name, it is named after its matrix. With ``resume`` it must exist, and the recorded matrix is used. Raises
     InputError if another matrix is given, or if the sweep exists and ``resume`` is false.
@@ -87,12 +94,12 @@ def open_sweep(store: Path, name: str | None, matrix: Matrix | None, *, resume: 
     check_name(name)
 
     folder = store / name
-    path = folder / (PRIVATE_MATRIX if os.path.exists(folder / PRIVATE_MATRIX) else MATRIX)
+    path = _locate_matrix(folder)
     if not os.path.exists(path):
         if resume:
             raise InputError(f"there is no sweep {name} in {store} to resume: leave --resume out to start it")
         assert matrix is not None
-        return _create_sweep(store, name, matrix)
+        return _create_sweep(store, name, matrix, fail_over=fail_over)
 
     recorded = _read_matrix(path)
     if matrix is not None and _identify(matrix) != _identify(recorded):
@@ -113,6 +120,15 @@ def locate_sweep(store: Path, prefix: str, matrix: Matrix) -> Path:
     return folder
 
 
+def began_with_fail_over(folder: Path) -> bool:
+    """Return ``fail_over`` of the sweep in a folder. Raises InputError if its matrix is damaged."""
+    return _read_matrix(_locate_matrix(folder)).fail_over
+
+
+def _locate_matrix(folder: Path) -> Path:
+    return folder / (PRIVATE_MATRIX if os.path.exists(folder / PRIVATE_MATRIX) else MATRIX)
+
+
 def _identify(matrix: Matrix) -> Matrix:
     """Return what is equal for equal matrices, whichever spellings of a secret a release has replaced by references."""
     options = list(matrix.options)
@@ -129,7 +145,7 @@ def _read_matrix(path: Path) -> StoredMatrix:
         raise InputError(f"{path} cannot be read ({error}): remove that sweep, or give --name another name") from error
 
 
-def _create_sweep(store: Path, name: str, matrix: Matrix) -> Sweep:
+def _create_sweep(store: Path, name: str, matrix: Matrix, *, fail_over: bool) -> Sweep:
     """Create the folder of a new sweep. Raises InputError if it exists or cannot be written."""
     folder = store / name
     if folder.exists():
@@ -137,7 +153,7 @@ def _create_sweep(store: Path, name: str, matrix: Matrix) -> Sweep:
 
     is_private = list_secrets() and any(find_option_values(matrix.options, "client"))
     path = folder / (PRIVATE_MATRIX if is_private else MATRIX)
-    stored = StoredMatrix(**msgspec.structs.asdict(matrix))
+    stored = StoredMatrix(**msgspec.structs.asdict(matrix), fail_over=fail_over)
     try:
         folder.mkdir(parents=True)
         path.touch(mode=0o600 if is_private else 0o666)

@@ -13,14 +13,17 @@ from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.run.plan import RunPlan
 
 
-def describe_shared_settings(plans: Sequence[RunPlan]) -> str:
-    """Return the settings that all runs have. Those that differ are in the labels of the table."""
-    first, *others = (list(_list_settings(plan)) for plan in plans)
+def describe_shared_settings(plans: Sequence[RunPlan], *, fail_over: bool) -> str:
+    """Return the settings that all runs have. Those that differ are in the labels of the table.
+
+    ``fail_over`` is that of the ledger, which adds the option to each run.
+    """
+    first, *others = (list(_list_settings(plan, fail_over=fail_over)) for plan in plans)
     shared = [setting for setting in first if all(setting in other for other in others)]
     return f"Settings: {', '.join(shared)}."
 
 
-def _list_settings(plan: RunPlan) -> Iterator[str]:
+def _list_settings(plan: RunPlan, *, fail_over: bool) -> Iterator[str]:
     config = plan.config
     yield counted(len(plan.topology.nodes), "node")
     if config.topology != "simple":
@@ -39,7 +42,7 @@ def _list_settings(plan: RunPlan) -> Iterator[str]:
         yield "your program"
     else:
         yield f"workload {Path(config.workload).name}"
-        yield counted(config.clients, "client")
+        yield counted(config.clients, "client") + (" with fail-over" if fail_over or config.fail_over else "")
         yield "no limit on the rate" if config.rate is None else f"{config.rate:g} operations per second"
         yield f"clients' timeout {config.op_timeout_s:g} s"
     yield f"runs of {config.duration_s:g} s"

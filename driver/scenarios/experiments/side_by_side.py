@@ -86,6 +86,7 @@ class Comparison:
     matrix: Matrix
     fault: str = ""
     has_reckons_timers: bool = False
+    has_reckons_clients: bool = False
 
     def plan_trial(self, cell: Cell) -> RunTrial:
         """Return the trial for a cell of the matrix. The system's own settings come later, and therefore win."""
@@ -116,7 +117,10 @@ def observe_systems(
     folder = locate_comparison(matrix, pool.store)
     is_begun = folder.exists()
 
-    with open_sweep(pool.store, folder.name, None if is_begun else matrix, resume=is_begun) as sweep, offering_resume():
+    sweep = open_sweep(
+        pool.store, folder.name, None if is_begun else matrix, resume=is_begun, fail_over=comparison.has_reckons_clients
+    )
+    with sweep, offering_resume():
         missing = sweep.select_missing(map(comparison.plan_trial, sweep.list_cells()), retry="error")
         say(f"{matrix.count} runs, {len(missing)} to do")
         for cell, row, progress in sweep.run(pool, missing):

@@ -172,8 +172,8 @@ def test_a_fault_keeps_reckons_settings_unless_systems_are_given(tmp_path, made,
     assert main(["compare", f"--store={tmp_path}", *options, "--clients=72"]) == 0
     output, _ = read_output(capsys)
     assert output.startswith(
-        "Settings: 3 nodes, 20 ms between hosts, election timeout 500 ms, workload uniform, 72 clients, 30 operations "
-        "per second, clients' timeout 2 s, runs of 21 s. intermittent-full(mtbf=1s,how=drop-at-sender) "
+        "Settings: 3 nodes, 20 ms between hosts, election timeout 500 ms, workload uniform, 72 clients with fail-over, "
+        "30 operations per second, clients' timeout 2 s, runs of 21 s. intermittent-full(mtbf=1s,how=drop-at-sender) "
     )
     assert "Result: etcd-pre-vote kept its leader in 1 of 1 runs." in output
     assert all({"election_ms=500", "20ms", "uniform"} <= set(cell.options) for cell in made)
@@ -303,3 +303,28 @@ def test_a_kept_leader_differs_from_a_failover_that_did_not_end(lost_ms, commits
     tenure = Tenure("n1", term=2, start_ns=0, stop_ns=lost_ms * 10**6, voters=())
     raft = RaftAccount(tenures=[tenure], first_commits_ns={term: ms * 10**6 for term, ms in commits_ms.items()})
     assert list_failovers_ms(SimpleNamespace(has_gaps=False, raft=raft), 1, 5 * 10**9) == failovers_ms
+
+
+@pytest.mark.parametrize("is_older", [False, True])
+def test_reckons_clients_fail_over_unless_the_ledger_began_with_others(tmp_path, made, capsys, is_older):
+    command = ["compare", f"--store={tmp_path}"]
+    main(command)
+    assert ["--fail-over" in cell.options for cell in made] == [True] * 6
+
+    (path,) = tmp_path.glob("compare-*/matrix.json")
+    if is_older:
+        stored = json.loads(path.read_text())
+        del stored["fail_over"]
+        path.write_text(json.dumps(stored))
+    path.with_name("ledger.sqlite").unlink()
+    made.clear()
+    capsys.readouterr()
+
+    main([*command, "--resume"])
+    assert ["--fail-over" in cell.options for cell in made] == [not is_older] * 6
+    assert ("with fail-over" in read_output(capsys)[0]) is not is_older
+
+
+def test_the_users_own_workload_keeps_the_clients_of_a_run(tmp_path, made):
+    main(["compare", f"--store={tmp_path}", "--", "--workload=lock"])
+    assert ["--fail-over" in cell.options for cell in made] == [False] * 6
