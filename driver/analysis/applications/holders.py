@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Any
 
 from raftmon.driver.checkers.lock import Lock
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.storage.applications import ApplicationEvent, EventKind
+from raftmon.setup.util.grouping import group_pairs
 
 
 @dataclass(slots=True)
@@ -64,8 +66,10 @@ class HolderConflict:
         if self.anomaly == "duplicate-token":
             return f"{stale.instance} and {self.successor.instance} both held {stale.lock} with token {stale.token}"
         late_s = (self.time_ns - self.successor.start_ns) / 1e9
+        last_s = (stale.stop_ns - self.successor.start_ns) / 1e9
+        when = f"from {late_s:.3f} s until {last_s:.3f} s" if last_s - late_s >= 0.001 else f"{late_s:.3f} s"
         return (
-            f"{self.name_holder(stale)} acted as the holder of {stale.lock} {late_s:.3f} s "
+            f"{self.name_holder(stale)} acted as the holder of {stale.lock} {when} "
             f"after {self.name_holder(self.successor)} took over"
         )
 
@@ -98,6 +102,33 @@ def collect_tenures(events: Iterable[ApplicationEvent]) -> list[LockTenure]:
                 tenures.append(tenure)
             tenure.actions.append(event)
     return sorted(tenures, key=lambda tenure: tenure.start_ns)
+
+
+def measure_overlap_ms(tenures: Iterable[LockTenure]) -> float:
+    """Return for how long one lock had several holders in all, of the lock for which that time is longest."""
+    totals_ns = [0]
+    for of_lock in group_pairs((tenure.lock, tenure) for tenure in tenures).values():
+        edges = sorted(edge for tenure in of_lock for edge in ((tenure.start_ns, 1), (tenure.stop_ns, -1)))
+        holders = total_ns = 0
+        for (time_ns, change), (next_ns, _) in pairwise(edges):
+            holders += change
+            if holders > 1:
+                total_ns += next_ns - time_ns
+        totals_ns.append(total_ns)
+    return max(totals_ns) / 1e6
+
+
+def measure_vacancy_ms(tenures: Iterable[LockTenure], end_ns: int | None = None) -> float:
+    """Return the longest time in which nobody acted as the holder of a lock, from its first action until ``end_ns``.
+
+    The gaps between the tenures would not do, because a holder that is paused or waits for the cluster does no work.
+    """
+    longest_ns = 0
+    for of_lock in group_pairs((tenure.lock, tenure) for tenure in tenures).values():
+        times_ns = sorted(action.time_ns for tenure in of_lock for action in tenure.actions)
+        for earlier_ns, later_ns in pairwise([*times_ns, end_ns or 0]):
+            longest_ns = max(longest_ns, later_ns - earlier_ns)
+    return longest_ns / 1e6
 
 
 def find_conflicts(tenures: Sequence[LockTenure]) -> list[HolderConflict]:

@@ -4,9 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftmon.driver.analysis.applications.holders import HolderConflict, LockTenure, collect_tenures, find_conflicts
+from raftmon.driver.analysis.applications.holders import (
+    HolderConflict,
+    LockTenure,
+    collect_tenures,
+    find_conflicts,
+    measure_overlap_ms,
+    measure_vacancy_ms,
+)
+from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.checkers.base import APPLICATION_NAME, HOLDERS_NAME, Result, Valid
-from raftmon.driver.quantities import counted
+from raftmon.driver.quantities import counted, format_duration
 from raftmon.driver.storage.applications import ApplicationEvent, EventKind
 from raftmon.driver.storage.recording import Recording
 
@@ -26,7 +34,12 @@ def check_application_exits(recording: Recording) -> list[Result]:
 
 def check_application_holders(recording: Recording) -> list[Result]:
     """Return whether each lock had one holder at a time, or nothing if no program reported a holder."""
-    return [check_holders(recording.applications)] if _reports_holders(recording.applications) else []
+    if not _reports_holders(recording.applications):
+        return []
+    # A service should act until it is stopped. Other programs may have finished their work long before.
+    is_service = recording.settings.programs and recording.settings.client_timeout_s is None
+    end_ns = work_ended_ns(recording.settings, recording.facts) if is_service else None
+    return [check_holders(recording.applications, end_ns)]
 
 
 def _reports_holders(events: Sequence[ApplicationEvent]) -> bool:
@@ -52,8 +65,11 @@ def check_exits(events: Sequence[ApplicationEvent]) -> Result:
     return Result(Valid.YES, APPLICATION_NAME, f"{instances} of the application ran without a crash", details)
 
 
-def check_holders(events: Sequence[ApplicationEvent]) -> Result:
-    """Return *invalid* if two instances certainly acted as the holder of one lock at once."""
+def check_holders(events: Sequence[ApplicationEvent], end_ns: int | None = None) -> Result:
+    """Return *invalid* if two instances certainly acted as the holder of one lock at once.
+
+    The result also says for how long that was, and for how long nobody acted before ``end_ns``.
+    """
     tenures = collect_tenures(events)
     unread = _describe(events, EventKind.UNREAD)
     conflicts = find_conflicts(tenures)
@@ -62,10 +78,20 @@ def check_holders(events: Sequence[ApplicationEvent]) -> Result:
 
     action_count = sum(len(tenure.actions) for tenure in tenures)
     handovers = _count_handovers(tenures)
-    details = {"actions": action_count, "handovers": handovers, "conflicts": list(map(_conflict_to_json, conflicts))}
+    overlap_ms = measure_overlap_ms(tenures) if conflicts else 0.0
+    vacancy_ms = measure_vacancy_ms(tenures, end_ns)
+    details = {
+        "actions": action_count,
+        "handovers": handovers,
+        "conflicts": list(map(_conflict_to_json, conflicts)),
+        "overlap_ms": overlap_ms,
+        "vacancy_ms": vacancy_ms,
+    }
+    vacancy = f"; no holder acted for up to {format_duration(vacancy_ms)}" if vacancy_ms >= 1 else ""
 
     if conflicts:
-        sentence = f"invalid: the application had two holders at once: {conflicts[0].describe()}"
+        length = f" for {format_duration(overlap_ms)}" if overlap_ms >= 1 else ""
+        sentence = f"invalid: the application had two holders at once{length}: {conflicts[0].describe()}{vacancy}"
         return Result(Valid.NO, HOLDERS_NAME, sentence, details)
     if unread:
         return Result(Valid.UNKNOWN, HOLDERS_NAME, f"unknown: not all holders are known: {unread}", details)
@@ -76,7 +102,7 @@ def check_holders(events: Sequence[ApplicationEvent]) -> Result:
 
     sentence = f"the application never had two holders at once in {counted(action_count, 'action')}"
     sentence += f" and {counted(handovers, 'handover')}" if handovers else ", but no lock ever changed its holder"
-    return Result(Valid.YES, HOLDERS_NAME, sentence, details)
+    return Result(Valid.YES, HOLDERS_NAME, sentence + vacancy, details)
 
 
 def _count_handovers(tenures: Sequence[LockTenure]) -> int:

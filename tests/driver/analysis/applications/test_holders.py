@@ -167,3 +167,21 @@ def test_two_holders_are_blamed_on_a_revocation_if_one_won_after_it(tmp_path, mo
 def test_two_holders_in_one_process_are_named_by_their_ids():
     result = check_holders(parse_script("c1 holder x id=p; c1 holder x id=q; c1 holder x id=p"))
     assert "c1 (id p) acted as the holder of x 1.000 s after c1 (id q) took over" in result.sentence
+
+
+def test_a_lasting_split_brain_does_not_read_as_a_race():
+    both = "; ".join(["c2 holder x token=2; c1 holder x token=1"] * 4)
+    result = check_holders(parse_script(f"c1 holder x token=1; {both}; c2 holder x token=2"))
+    assert "two holders at once for 7.0 s: c1 (token 1) acted as the holder of x from 1.000 s until 7.000 s after" in (
+        result.sentence
+    )
+
+
+def test_the_time_without_a_holder_is_the_longest_between_two_actions_on_one_lock():
+    script = "c1 holder x; c1 holder x; c3 holder y; c3 holder y; c3 holder y; c2 holder x; c2 holder x"
+    assert check_holders(parse_script(script)).sentence.endswith("1 handover; no holder acted for up to 4.0 s")
+
+
+def test_a_lock_that_nobody_takes_again_has_no_holder_until_the_end():
+    result = check_holders(parse_script("c1 holder x; c1 holder x"), end_ns=9 * SECOND_NS)
+    assert result.sentence.endswith("no holder acted for up to 7.0 s")
