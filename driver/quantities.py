@@ -32,6 +32,19 @@ def duration_s(text: str, option: str) -> float:
     return float(seconds)
 
 
+def check_max_outage(limit_s: float | None) -> None:
+    """Raise InputError if a limit of outages is too short to tell an outage from a slow call."""
+    if limit_s is not None and not 0.1 <= limit_s <= 86_400:
+        raise InputError(f"--max-outage is {limit_s:g} s: give 100 ms to 24 h")
+
+
+def read_max_outage(value: object) -> float | None:
+    """Return the value of ``--max-outage`` in seconds, or None without one. Raises InputError."""
+    limit_s = None if value is None else duration_s(str(value), "--max-outage")
+    check_max_outage(limit_s)
+    return limit_s
+
+
 def latency_ms(text: object) -> float:
     """Return ``20``, ``20ms``, ``0.1s`` or ``500us`` in ms. Raises InputError."""
     latency = parse_duration(str(text), "ms", bare_unit="ms")

@@ -53,6 +53,8 @@ def _read_config(arguments: argparse.Namespace) -> FaultSearchConfig:
         raise InputError("raftmon explore generates its own schedules from --faults: no --fault or --rules")
     if arguments.client or arguments.instances or arguments.client_timeout or arguments.client_user:
         raise InputError("raftmon explore has its own clients: give --client to raftmon run or raftmon sweep")
+    if arguments.max_outage is not None:
+        raise InputError("raftmon explore looks for wrong results: give --max-outage to raftmon run or raftmon sweep")
 
     arguments.seed = arguments.seed or secrets.token_hex(4)
     return FaultSearchConfig(

@@ -20,7 +20,7 @@ from raftmon.adapters.registry import (
 )
 from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.cli.ignored_options import describe_ignored_in_matrix
-from raftmon.driver.quantities import duration_s, latency_ms, loss_percent
+from raftmon.driver.quantities import duration_s, latency_ms, loss_percent, read_max_outage
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import join_faults
 from raftmon.driver.run.plan import RunPlan, make_plan, provide
@@ -119,6 +119,7 @@ def add_run_options(options: CommandParser) -> None:
         "accept nodes that end by themselves, fail in a graceful stop or do not serve again (default: invalid where "
         "the system promises to survive the faults)",
     )
+    options.add("--max-outage T", "fail if a connected majority serves no client for longer: 3s (default: no limit)")
     options.group("monitor and record")
     options.add("--seed N", "random seed (default: random; -v and the report name it)")
     options.add("--name NAME", "the folder under the store (default: SYSTEM-WORKLOAD)")
@@ -194,6 +195,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         leader=arguments.leader,
         allow_crash=arguments.allow_crash,
         peers=arguments.peers,
+        max_outage_s=read_max_outage(arguments.max_outage),
         **read_program_options(arguments),
     )
 

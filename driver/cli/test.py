@@ -25,7 +25,7 @@ import orjson
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
 from raftmon.driver.cli.disk_full import StoreRoom
-from raftmon.driver.quantities import check_count, duration_s
+from raftmon.driver.quantities import check_count, duration_s, read_max_outage
 from raftmon.driver.run.interruption import EXIT_INTERRUPTED
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing.launch import (
@@ -44,7 +44,7 @@ from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, InputError, Raftmon
 
 _OPTIONS_OF_SCRIPTS = (
     "server-flag", "codec", "rule", "rule-option", "test-timeout", "jobs", "exitfirst", "list", "verbose", "exhaustive",
-    "fail-known-bugs", "only",
+    "fail-known-bugs", "only", "max-outage",
 )  # fmt: skip
 
 
@@ -62,6 +62,7 @@ def parser(options: CommandParser) -> None:
     options.add("--nodes N", "nodes of each cluster", int, default=3)
     options.add_start_timeout()
     options.add("--test-timeout T", "how long a test may take; 0: no limit (default: 10m, more for slow systems)")
+    options.add("--max-outage T", "fail a test with a workload if a connected majority serves no client for longer: 3s")
     options.add("--rule RULE", "a rule in every cluster: 'n1->n2 delay 20ms'; repeatable", many=True)
     options.add("--rules FILE.py", "your own rules in every cluster", many=True)
     options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
@@ -118,6 +119,7 @@ def _make_script_config(arguments: argparse.Namespace) -> ScriptConfig:
         nodes=arguments.nodes,
         start_timeout_s=arguments.start_timeout,
         test_timeout_s=None if arguments.test_timeout is None else duration_s(arguments.test_timeout, "--test-timeout"),
+        max_outage_s=read_max_outage(arguments.max_outage),
         rules=arguments.rule,
         rule_files=arguments.rules,
         rule_options=arguments.rule_option,

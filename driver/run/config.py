@@ -7,6 +7,7 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
+from raftmon.driver.quantities import check_max_outage
 from raftmon.driver.run.spec import ARRIVALS, LoadSpec
 from raftmon.driver.storage.config import Settings
 from raftmon.driver.storage.private_data import leave_out_arguments
@@ -55,6 +56,7 @@ class RunConfig(Settings):
         parse_rule_options(self.rule_options, self.scripts)
         check_start_timeout(self.start_timeout_s)
         check_peers("--peers", self.peers)
+        check_max_outage(self.max_outage_s)
         if self.rate is not None and not 0 < self.rate <= MOST_RATE:
             raise InputError(f"--rate is {self.rate:g} a second: give more than 0 and at most {MOST_RATE:,}")
         if self.arrival not in ARRIVALS:

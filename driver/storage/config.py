@@ -66,6 +66,7 @@ class Settings:
     client_timeout_s: float | None = None
     client_user: str | None = None
     peers: Peers = DEFAULT_PEERS
+    max_outage_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -86,6 +86,7 @@ class ScriptConfig:
     json_lines: Path | None = None  # gets a line for each round, with a JSON list of its tests
     exhaustive: bool = False
     fail_known_bugs: bool = False
+    max_outage_s: float | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -263,6 +264,7 @@ def _format_plugin_options(config: ScriptConfig) -> Iterator[str]:
         "start-timeout": [config.start_timeout_s],
         "test-timeout": [] if config.test_timeout_s is None else [plain_number(config.test_timeout_s)],
         "attempts": [config.attempts],
+        "max-outage": [] if config.max_outage_s is None else [plain_number(config.max_outage_s)],
     }
     for option, values in values_by_option.items():
         for value in values:

@@ -53,6 +53,7 @@ def add_options(parser: pytest.Parser) -> None:
     add("seed N", "random seed (default: 0)", default="0")
     add("start-timeout T", f"how long a cluster may take to start (default: {START_S:g})", default=f"{START_S:g}")
     add("test-timeout T", "how long a sandboxed test may take before it is killed (default: no limit)")
+    add("max-outage T", "fail a test with a workload if a connected majority serves no client for longer")
     add("attempts N", "attempts at a test that is not set up or has no verdict (default: 1)", type=int, default=1)
     add("store DIR", "where runs are kept (default: store)", default="store")
     add("keep WHICH", "keep the runs of failed tests (default), or all", choices=("failed", "all"), default="failed")
@@ -141,6 +142,7 @@ def cluster_options(node: pytest.Item | pytest.Collector) -> dict[str, Any]:
     given = node.config.option
     names = ("system", "server", "nodes", "client_hosts", "rules", "seed", "store", "start_timeout", "attempts")
     options = {name: getattr(given, f"raftmon_{name}") for name in names}
+    options["max_outage"] = given.raftmon_max_outage
     options |= dict(map(system_option, given.raftmon_system_option))
     options["steered"] = "_steering" in getattr(node, "fixturenames", ())
     if node.path.resolve().is_relative_to(_DIRECTED_TESTS):

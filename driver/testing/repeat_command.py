@@ -34,6 +34,7 @@ _DEFAULTS: Mapping[str, Any] = {
     "rule-option": [],
     "start-timeout": plain_number(START_S),
     "test-timeout": None,
+    "max-outage": None,
     "attempts": 1,
     "exhaustive": False,
     "fail-known-bugs": False,

@@ -13,7 +13,7 @@ from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import hooks, record_options
 from raftmon.adapters.raft_traits import traits_of, with_defaults
 from raftmon.adapters.registry import has_registers, system, with_server
-from raftmon.driver.quantities import duration_s
+from raftmon.driver.quantities import duration_s, read_max_outage
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import ClusterSpec
@@ -41,6 +41,7 @@ _PLUGIN_OPTIONS = (
     "store",
     "start_timeout",
     "test_timeout",
+    "max_outage",
     "rule",
     "transparent",
     "server_flags",
@@ -138,6 +139,7 @@ def create_run(options: Mapping[str, Any], test: str, script: str = "test", fold
     Raises InputError, and NoFuse. Ends the test as not applicable if the option ``unless`` rules it out.
     """
     spec, adapter = plan_cluster(options)
+    settings = {"max_outage_s": read_max_outage(options.get("max_outage"))}
     if options.get("needs_registers") and not has_registers(options["system"]):
         not_applicable("the system has no keys to read and write")
     if (unless := options.get("unless")) and (reason := unless(adapter)):
@@ -154,4 +156,4 @@ def create_run(options: Mapping[str, Any], test: str, script: str = "test", fold
         "shown_settings": tuple(list_settings(given, options.get("server_flags") or ())),
         "thorough": bool(options.get("thorough")),
     }
-    return Run.create(spec, folder, about=about, cluster_class=ObservedCluster, adapter=adapter)
+    return Run.create(spec, folder, settings=settings, about=about, cluster_class=ObservedCluster, adapter=adapter)

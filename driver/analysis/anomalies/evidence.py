@@ -73,6 +73,7 @@ def successions(log: RunLog) -> Iterator[Succession]:
 
 RECOVERY = "recovery"
 MAJORITY = "majority"
+OUTAGE_LIMIT = "outage-limit"
 """The names of results about the nodes, not about what clients saw (``raftmon.driver.analysis.results``).
 
 A node did not recover, or a leader acted without the others.

@@ -1,14 +1,24 @@
-"""Says where raftmon's own clients did not deliver the load that was asked for."""
+"""Says where raftmon itself disturbed the times, or its clients did not deliver the load that was asked for."""
 
 from __future__ import annotations
 
+from raftmon.driver.checkers.assumptions import disturbances_of
 from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.config import StoredSettings
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results
+from raftmon.monitor.fidelity import Spoils
 from raftmon.setup.util.run_log import RunLog
 
 _TOLERATED_SHARE = 0.01
 """Of the planned operations. The last few are often due while their clients wait for a response."""
+
+
+def describe_disturbed_times(recording: Recording) -> list[str]:
+    """Return why the measured times are partly those of the monitor or of the clients. Empty if nothing shows that."""
+    disturbances = disturbances_of(recording.history, recording.counters)
+    of_monitor = [disturbance.sentence for disturbance in disturbances if disturbance.spoils is Spoils.TIMES]
+    return of_monitor + describe_stalls(recording.log, recording.facts.began_ns)
 
 
 def describe_stalls(log: RunLog, began_ns: int | None) -> list[str]:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from msgspec import structs
 
 from raftmon.adapters.registry import SYSTEMS
-from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
+from raftmon.driver.analysis.anomalies.evidence import MAJORITY, OUTAGE_LIMIT, RECOVERY
 from raftmon.driver.analysis.results.outages import recall_incidents
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.checkers.anomalies import count_cases, find_repeats
@@ -62,6 +62,7 @@ _LABELS = {
     StoresAgree.name: "replicas",
     Wire.name: "replicas",
     RECOVERY: "recovery",
+    OUTAGE_LIMIT: "limit",
     AVAILABILITY: AVAILABILITY,
 }
 """The label of each checker, in the order of the lines. All other checkers are about the history."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
+from raftmon.driver.analysis.anomalies.evidence import MAJORITY, OUTAGE_LIMIT, RECOVERY
 from raftmon.driver.analysis.results.conclusions import RUN
 from raftmon.driver.analysis.results.rule_outcomes import (
     select_user_rules,
@@ -19,7 +19,7 @@ from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.rule_faults import list_rule_windows
 
-_NOT_ABOUT_CLIENTS = (INVARIANTS_NAME, RECOVERY, MAJORITY, RUN, *ABOUT_APPLICATIONS)
+_NOT_ABOUT_CLIENTS = (INVARIANTS_NAME, RECOVERY, MAJORITY, OUTAGE_LIMIT, RUN, *ABOUT_APPLICATIONS)
 """The checks that say nothing about the consistency of what clients observed."""
 
 

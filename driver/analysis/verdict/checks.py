@@ -22,7 +22,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
+from raftmon.driver.analysis.anomalies.evidence import MAJORITY, OUTAGE_LIMIT, RECOVERY
 from raftmon.driver.analysis.applications.verdict import check_application_exits, check_application_holders
 from raftmon.driver.analysis.results.conclusions import RUN
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
@@ -44,6 +44,7 @@ from raftmon.driver.analysis.verdict.liberties import (
 )
 from raftmon.driver.analysis.verdict.majority import check_majority
 from raftmon.driver.analysis.verdict.node_failures import check_recovery
+from raftmon.driver.analysis.verdict.outage_limit import check_outage_limit, require_workload
 from raftmon.driver.analysis.verdict.outcome_of_test import check_test
 from raftmon.driver.analysis.verdict.run_problems import check_run
 from raftmon.driver.analysis.verdict.stores import check_stores
@@ -111,6 +112,7 @@ def list_checks(checkers: Sequence[Checker], run_checker: RunChecker = check_saf
         Check(LAST_READS_NAME, Kind.RUN, check_final_reads, excuses=[excuse_undecided, excuse_changed_data]),
         Check(RECOVERY, Kind.NODES, check_recovery, excuses=[excuse_changed_data]),
         Check(MAJORITY, Kind.NODES, check_majority, premises=[require_facts], excuses=[excuse_changed_data]),
+        Check(OUTAGE_LIMIT, Kind.NODES, check_outage_limit, premises=[require_workload]),
         Check(FIDELITY, Kind.RUN, check_fidelity),
         Check(EXPERIMENT, Kind.RUN, check_experiment, premises=[require_facts]),
         Check(APPLICATION_NAME, Kind.APPLICATION, check_application_exits),

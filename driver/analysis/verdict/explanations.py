@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from msgspec import structs
 
 from raftmon.driver.analysis.account.reading import recall_raft
-from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
+from raftmon.driver.analysis.anomalies.evidence import MAJORITY, OUTAGE_LIMIT, RECOVERY
 from raftmon.driver.analysis.anomalies.explain import explain_results
 from raftmon.driver.analysis.applications.causes import explain_applications
 from raftmon.driver.analysis.results.rule_outcomes import (
@@ -25,7 +25,7 @@ from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Explanation
 from raftmon.driver.storage.system_title import format_system_title
 
-ABOUT_NODES = (RECOVERY, MAJORITY)
+ABOUT_NODES = (RECOVERY, MAJORITY, OUTAGE_LIMIT)
 """The checks whose sentences say all that a summary needs. Only ``raftmon explain`` adds their evidence."""
 
 
@@ -40,14 +40,19 @@ def explain_anomalies(recording: Recording, results: Sequence[Result]) -> list[E
     """Return an explanation for each *invalid* result: that of the test, those of the cluster, and of applications."""
     invalid = [result for result in results if result.valid is Valid.NO]
     of_applications = [result for result in invalid if result.checker in ABOUT_APPLICATIONS]
-    of_cluster = [result for result in invalid if result.checker not in (TEST_NAME, *ABOUT_APPLICATIONS)]
+    of_cluster = [result for result in invalid if result.checker not in (TEST_NAME, OUTAGE_LIMIT, *ABOUT_APPLICATIONS)]
 
     explanations = explain_test(recording.results.test)
     if of_cluster:
         explanations += _explain_cluster(recording, of_cluster)
     if of_applications:
         explanations += explain_applications(recording, of_applications, recording.facts.began_ns or recording.zero_ns)
-    return explanations
+    return explanations + [_explain_limit(result) for result in invalid if result.checker == OUTAGE_LIMIT]
+
+
+def _explain_limit(result: Result) -> Explanation:
+    blame = "the outage was longer than --max-outage allows, which says nothing about the data; its phases say why"
+    return Explanation(result.checker, result.sentence, blame, (), (), (), finding=result.finding)
 
 
 def _explain_cluster(recording: Recording, results: Sequence[Result]) -> list[Explanation]:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from msgspec import structs
 
 from raftmon.driver.analysis.account.reading import read_account
-from raftmon.driver.analysis.results.client_load import describe_stalls, describe_unsent
+from raftmon.driver.analysis.results.client_load import describe_disturbed_times, describe_unsent
 from raftmon.driver.analysis.results.conclusions import AVAILABILITY, RUN
 from raftmon.driver.analysis.results.outages import Downtime, add_outages
 from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
@@ -27,13 +27,11 @@ from raftmon.driver.analysis.verdict.explanations import ABOUT_NODES, explain_an
 from raftmon.driver.analysis.verdict.history import choose_checkers
 from raftmon.driver.analysis.verdict.notes import collect_notes, quote_doubt, tell_liberties
 from raftmon.driver.analysis.verdict.run_problems import list_reasons
-from raftmon.driver.checkers.assumptions import disturbances_of
 from raftmon.driver.checkers.base import ABOUT_APPLICATIONS, LAST_READS_NAME, Result, Valid, combine
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results, TestRow
 from raftmon.driver.storage.rule_faults import list_rule_windows
-from raftmon.monitor.fidelity import Spoils
 
 
 def judge(recording: Recording, *, trusted: bool = True) -> Results:
@@ -104,15 +102,9 @@ def _measure(recording: Recording) -> Results:
         write_incidents=list(downtime.write_incidents),
         rule_windows=with_terms(timed_rules, account.raft, facts.ended_ns, account.faults),
         leaders_at_once=[overlap.to_row(facts.began_ns or 0) for overlap in account.raft.overlaps],
-        disturbed=_describe_disturbed_times(recording) + describe_stalls(recording.log, facts.began_ns),
+        disturbed=describe_disturbed_times(recording),
         interventions=describe_interventions(counters),
     )
-
-
-def _describe_disturbed_times(recording: Recording) -> list[str]:
-    """Return why the measured times are partly those of the monitor. Empty if they are not, or if that is unknown."""
-    disturbances = disturbances_of(recording.history, recording.counters)
-    return [disturbance.sentence for disturbance in disturbances if disturbance.spoils is Spoils.TIMES]
 
 
 def _add_remarks(results: Results, recording: Recording, answers: Answers) -> None:

@@ -66,6 +66,8 @@ def _find_inexpressible(config: RunConfig) -> str:
         return "a topology"
     if config.programs:
         return "your program"
+    if config.max_outage_s is not None:
+        return "a limit of outages"
     return "a server per node" if config.servers else ""
 
 
