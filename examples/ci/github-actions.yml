@@ -10,6 +10,8 @@ env:
   TESTS: all # or any of: sanity multi-client restart partition; "" for your own tests alone
   SYSTEM: etcd # or the file of your own adapter
   SERVER: "" # what is tested: ./bin/my-server, or etcd@3.7 (default: the system's own)
+  CONFIG: "" # your etcd's settings: its configuration file, kubeadm's manifest or a systemd unit
+  MAX_OUTAGE: "" # such as 3s: a test fails if a connected majority serves no client for longer
   MINE: "" # your own pytest tests: a file or a folder
   PACKAGES: "" # what they import, as for pip install: "-r requirements.txt", or "-e . requests"
   VENV: .raftmon/venv
@@ -54,12 +56,14 @@ jobs:
         run: |
           mkdir -p "$RUNS"
           "$VENV/bin/raftmon" test $TESTS --system "$SYSTEM" ${SERVER:+--server "$SERVER"} \
+            ${CONFIG:+--system-option "config=$CONFIG"} ${MAX_OUTAGE:+--max-outage "$MAX_OUTAGE"} \
             --store "$RUNS" --junit results.xml
 
       - name: Run your own tests
         if: env.MINE != '' && !cancelled()
         run: |
           "$VENV/bin/pytest" "$MINE" --system "$SYSTEM" ${SERVER:+--server "$SERVER"} \
+            ${CONFIG:+"--raftmon-system-option=config=$CONFIG"} ${MAX_OUTAGE:+"--raftmon-max-outage=$MAX_OUTAGE"} \
             --store "$RUNS" --junit-xml results-mine.xml
 
       - name: Copy the runs without passwords and the data of your backup

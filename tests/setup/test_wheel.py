@@ -6,6 +6,7 @@ shadowable, under another top-level name than ``raftmon``. The same is done as r
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
@@ -244,6 +245,7 @@ def test_the_workflow_for_ci_does_what_it_says(built: Path, installed: Installed
         command.chmod(0o755)
     (wheel,) = built.glob("*.whl")
     (tmp_path / "test_mine.py").write_text(f"import theirs\n{TEST}")
+    (tmp_path / "my etcd.yaml").write_text("snapshot-count: 4321\n")
     (tmp_path / "requirements.txt").write_text("./theirs-1-py3-none-any.whl\n")
     with zipfile.ZipFile(tmp_path / "theirs-1-py3-none-any.whl", "w") as package:
         package.writestr("theirs.py", "")
@@ -257,6 +259,8 @@ def test_the_workflow_for_ci_does_what_it_says(built: Path, installed: Installed
         "RAFTMON": str(wheel),
         "RAFTMON_CACHE": str(installed.servers.parent),
         "MINE": "test_mine.py",
+        "CONFIG": "my etcd.yaml",
+        "MAX_OUTAGE": "1m",
         "PACKAGES": "-r requirements.txt",
         "SERVER": str(resolve("etcd").path),
         "TESTS": "sanity restart -k write-and-read",
@@ -271,6 +275,8 @@ def test_the_workflow_for_ci_does_what_it_says(built: Path, installed: Installed
         assert int(results["tests"]) > 0
         assert (results["failures"], results["errors"]) == ("0", "0")
     assert "apt-get install" in (commands / "sudo.asked").read_text()
+    stored = [path.read_text() for path in (tmp_path / ".raftmon" / "runs").glob("*/*/config.json")]
+    assert any("4321" in text and json.loads(text)["config"]["max_outage_s"] == 60 for text in stored)
 
     (tmp_path / "test_mine.py").write_text(FAILING)
     command = ["bash", "-e", "-c", steps[-2]]
