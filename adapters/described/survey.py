@@ -41,6 +41,20 @@ _NARROW_MISSING = "if that is a refusal, missing must not match it. Otherwise th
 _Send = Callable[[Question, str], Meaning]
 
 
+def _find_origin(streak: list[Probe], suspects: Sequence[list[Probe]]) -> list[Probe]:
+    """Return the first of the ``suspects`` that is of the same node as a lasting streak, and began no later.
+
+    A round's reads follow its writes, so refused reads have lasted long enough a moment before the refused writes.
+    Advice on the reads alone would lack a line.
+    """
+    first = streak[0]
+    return next(
+        other
+        for other in suspects
+        if other[0].node == first.node and other[0].time_s <= first.time_s and len(other) >= _LEAST_REPEATS
+    )
+
+
 class Survey:
     """A ``FileChecker``. ``values`` are the keys of the file, and ``connect`` returns a client of a node."""
 
@@ -92,7 +106,7 @@ class Survey:
             least_s = _LEAST_ERROR_S if is_error or not self._log.list_stored() else _LEAST_S
             is_lasting = len(streak) >= _LEAST_REPEATS and streak[-1].time_s - streak[0].time_s >= least_s
             if is_lasting and not self._has_stalled(streak[0].time_s):
-                return FileReport(rows, mistake=self._describe_mistake(streak, rows))
+                return FileReport(rows, mistake=self._describe_mistake(_find_origin(streak, suspects), rows))
 
         self._idle_rounds += are_ready and bool(self._log.list_lost())
         self._ready_rounds += are_ready

@@ -4,6 +4,7 @@ import itertools
 import json
 import re
 from collections import Counter
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -52,8 +53,11 @@ class Servers:
         return ServerResponse(text[0] == "2", text.replace("NODE", node).replace("ID", node[1]).replace("KEY", key))
 
 
-def check(tmp_path, servers, lines=(), *, are_ready=True, log="readable", rounds=12):
-    """Return the report after rounds of one second. A cluster that is ready gets no more than it needs."""
+def check(tmp_path, servers, lines=(), *, are_ready=True, log="readable", rounds=12, round_s=1, writes_s=0):
+    """Return the report after the rounds. A cluster that is ready gets no more than it needs.
+
+    The last reads of a round come ``writes_s`` after its writes.
+    """
     description = Description(tmp_path / "mine.toml", REQUIRED + "\n".join(lines))
     only_leader_answers = description.values.get("only_leader_answers", False)
     protocol = ClientProtocol({}, description.patterns, only_leader_answers)
@@ -61,11 +65,17 @@ def check(tmp_path, servers, lines=(), *, are_ready=True, log="readable", rounds
     view = views[log] if isinstance(log, str) else log
     now = SimpleNamespace(seconds=0)
 
+    def send(node, operation, key, number):
+        if key.endswith("none"):
+            now.seconds = round_number * round_s + writes_s
+        return servers.respond(node.name, operation, key, number)
+
     def connect(node):
-        return SimpleNamespace(send_directly=lambda *request: servers.respond(node.name, *request), close=list)
+        return SimpleNamespace(send_directly=partial(send, node), close=list)
 
     survey = Survey(protocol, description.values, connect, lambda: view, lambda: now.seconds)
-    for now.seconds in range(rounds):
+    for round_number in range(rounds):
+        now.seconds = round_number * round_s
         report = survey.run_round(NODES, are_ready=are_ready)
         if report.mistake or (are_ready and report.is_settled):
             break
@@ -105,6 +115,14 @@ def test_a_refusal_that_counts_as_acknowledged_is_named_with_lines_that_work(tmp
     report = check(tmp_path, REFUSALS[form](), list_lines(mistake))
     assert (report.mistake, report.warning, report.is_settled) == ("", "", True)
     assert [row.meaning for row in report.rows if row.request == "put"] == ["acknowledged", "failed", "failed"]
+
+
+@pytest.mark.parametrize("round_s", [0.5, 0.9, 1.9])
+def test_the_advice_is_complete_if_the_reads_were_refused_a_moment_longer_than_the_writes(tmp_path, round_s):
+    refusal = '200 {"code": 2}'
+    servers = Servers('200 {"value": "VALUE"}', refusal, unserved=refusal)
+    lines = list_lines(check(tmp_path, servers, round_s=round_s, writes_s=0.3).mistake)
+    assert [line.split()[0] for line in lines] == ["only_leader_answers", "failed"]
 
 
 @pytest.mark.parametrize("refusal", ['200 {"success": false, "leader": null}', '200 {"error": "x"}', '200 {"code": 2}'])
