@@ -20,6 +20,7 @@ RUN python3 -m venv .venv \
 COPY pyproject.toml README.md LICENSE ./
 COPY raftmon raftmon
 COPY adapters adapters
+COPY docs docs
 COPY driver driver
 COPY examples examples
 COPY monitor monitor

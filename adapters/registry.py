@@ -20,6 +20,7 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name, declared, of_system, plain_spec, servers_of
 from raftmon.setup.plugins.registry import kinds_of
 from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.secret_variables import hide_in_program, hide_value, redact
 from raftmon.setup.util.shell_commands import find_option_values, replace_in_server_options
@@ -188,7 +189,7 @@ def _validate_adapter(adapter: Any) -> Adapter:
         if not hasattr(adapter, "name"):
             missing.append("name")
         lacks = ", ".join(missing) or "a name that is a text"
-        raise InputError(f"{type(adapter).__name__} is no adapter, it lacks {lacks}: see docs/adapters.md")
+        raise InputError(f"{type(adapter).__name__} is no adapter, it lacks {lacks}: see {locate('docs/adapters.md')}")
 
     for name, parameters in _REQUIRED_METHODS.items():
         method = getattr(adapter, name)

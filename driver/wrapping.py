@@ -47,7 +47,7 @@ _SUBCOMMANDS = (
     "sweep|step|reproduce|scenario|shrink|replay|bisect|upgrade-check|change-check|atlas|compare|reckon|check|convert|"
     "decode"
 )
-_PROGRAMS = "raftmon|pytest|make|sudo|etcdctl|etcdutl|tshark|tcpdump|ping|ip|iptables|nft|openssl"
+_PROGRAMS = "raftmon|pytest|make|sudo|cp|etcdctl|etcdutl|tshark|tcpdump|ping|ip|iptables|nft|openssl"
 _ARGUMENT = r"""(?: '[^']*' | "[^"]*" | [^ '"`;()] )+"""
 _COMMAND = re.compile(
     rf"""

@@ -8,6 +8,8 @@ from __future__ import annotations
 import errno
 from collections.abc import Iterable
 
+from raftmon.setup.shipped_files import locate
+
 EXIT_VALID = 0
 EXIT_INVALID = 1
 EXIT_UNKNOWN = 2
@@ -15,7 +17,9 @@ EXIT_USAGE = 64
 EXIT_INTERNAL = 70
 EXIT_BROKEN_PIPE = 141  # 128 + SIGPIPE; not 0, because the remaining tests have not run
 
-NEEDS_LINUX = "this needs Linux: open the checkout in its dev container (docs/install.md), or try `make demo`"
+NEEDS_LINUX = (
+    f"this needs Linux: open the checkout in its dev container ({locate('docs/install.md')}), or try `make demo`"
+)
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 """The errnos of a full disk or of an exceeded limit of the user (a quota, `ulimit -f`)."""
 _LEAST_SIMILARITY = 0.75

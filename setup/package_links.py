@@ -10,7 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-TOP_FOLDERS = ("adapters", "driver", "examples", "monitor", "setup")
+TOP_FOLDERS = ("adapters", "docs", "driver", "examples", "monitor", "setup")
 
 
 def restore_links(checkout: Path) -> None:

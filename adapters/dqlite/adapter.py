@@ -25,7 +25,9 @@ class DqliteAdapter:
     """A cluster of ``dqlite-demo`` processes. Clients use dqlite's own protocol.
 
     Only a leader executes requests. So a node's client asks the node for the leader and connects to that, as dqlite's
-    own clients do. Options: ``server`` (path of the launcher that ``raftmon servers install dqlite`` creates),
+    own clients do.
+
+    Options: ``server`` (path of the launcher that ``raftmon servers install dqlite`` creates),
     ``reads`` (``linearizable``: each read first increments a counter, so that a deposed leader cannot answer; or
     ``leader``: may be stale).
 

@@ -24,7 +24,11 @@ _PROBE_S = 2.0
 
 
 class MaelstromAdapter:
-    """A Maelstrom lin-kv node. With the option ``only_leader_answers``, clients search for the leader."""
+    """A Maelstrom lin-kv node.
+
+    Options: ``server`` (your program), ``server_flags`` (list of its arguments), ``only_leader_answers`` (true: clients
+    search for the leader).
+    """
 
     name = "maelstrom"
     speaks = "raft"

@@ -89,7 +89,7 @@ class RedisAdapter(RedisServers):
     ``min_replicas`` (a master with fewer replicas refuses writes; default 0), ``wait`` (the number of replicas that
     must have a write before it counts as done; default 0), ``fsync`` (``always``, the default; ``everysec``, which is
     Redis's default; or ``no``), ``sentinel`` (default true; without sentinels there is no failover, which may lose data
-    by design, and raftmon's own clients cannot find the master). ``mode=cluster`` selects ``RedisClusterAdapter``.
+    by design, and raftmon's own clients cannot find the master). ``mode=cluster`` runs Redis Cluster instead.
     """
 
     client_class = clients_are(RedisClient)

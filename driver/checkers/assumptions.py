@@ -34,6 +34,7 @@ from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.fidelity import Disturbance, Spoils, count_unrecorded, find_disturbances
 from raftmon.monitor.stored_counters import Counters
+from raftmon.setup.shipped_files import locate
 
 EMPTY = "the store is empty at the start"
 UNIQUE = "written values are unique"
@@ -134,7 +135,7 @@ def _explain_empty_history(history: History) -> BrokenAssumption:
     if were_connected:
         sentence = "your program connected, but read and wrote no key, and watches and leases are not checked"
         return BrokenAssumption(NOT_EMPTY, sentence, "add a second --client that writes and reads keys")
-    advice = "let it connect to RAFTMON_ENDPOINTS (docs/applications.md)"
+    advice = f"let it connect to RAFTMON_ENDPOINTS ({locate('docs/applications.md')})"
     return BrokenAssumption(NOT_EMPTY, "your program sent the nodes no request that raftmon understands", advice)
 
 

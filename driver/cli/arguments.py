@@ -23,6 +23,7 @@ from raftmon.driver.storage.output_kinds import JUNIT, OutputKind
 from raftmon.driver.wrapping import terminal_columns, wrap_line
 from raftmon.setup.errors import EXIT_USAGE, InputError
 from raftmon.setup.process.limits import START_S, check_start_timeout
+from raftmon.setup.shipped_files import locate_pages
 from raftmon.setup.util.durations import parse_duration
 
 
@@ -101,12 +102,12 @@ class _HelpFormatter(argparse.RawDescriptionHelpFormatter):
 
     def _fill_text(self, text: str, width: int, indent: str) -> str:
         rows = []
-        for line in _LINE_END.split(text):
+        for line in _LINE_END.split(locate_pages(text)):
             rows += _wrap_example(line) if line.startswith(" ") else wrap_line(line, width, 0)
         return "\n".join(indent + row for row in rows)
 
     def _split_lines(self, text: str, width: int) -> list[str]:
-        return wrap_line(" ".join(text.split()), width, 0)
+        return wrap_line(locate_pages(" ".join(text.split())), width, 0)
 
 
 class CommandParser(argparse.ArgumentParser):

@@ -13,6 +13,7 @@ from types import TracebackType
 from raftmon.driver.cli.console import say
 from raftmon.driver.run.interruption import end_as_by_ctrl_c
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, RaftmonError, is_full
+from raftmon.setup.shipped_files import locate
 
 _FULL_BYTES = 1 << 20
 _LITTLE_BYTES = 256 << 20
@@ -43,7 +44,7 @@ class StoreRoom:
         self.full = False
         self.sentence = (
             f"the disk that holds {store} is full, and the command ended there: make room, or give --store a folder on "
-            "another disk (docs/troubleshooting.md)"
+            f"another disk ({locate('docs/troubleshooting.md')})"
         )
         self._store = store.absolute()
         self._block_ended = threading.Event()
@@ -95,7 +96,7 @@ class StoreRoom:
             self.full = True
             self.sentence = (
                 f"a run failed, and only {free_bytes / 1e6:.0f} MB are free on the disk that holds {self._store}: make "
-                "room, or give --store a folder on another disk (docs/troubleshooting.md)"
+                f"room, or give --store a folder on another disk ({locate('docs/troubleshooting.md')})"
             )
         if self.full:
             raise RaftmonError(self.sentence)

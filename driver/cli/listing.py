@@ -3,14 +3,18 @@
 raftmon list
 raftmon list faults
 raftmon list actions
+raftmon list examples
 """
 
 from __future__ import annotations
 
 import argparse
+import inspect
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
 
-from raftmon.adapters.registry import system_kinds
+from raftmon.adapters.declarations import SystemKind
+from raftmon.adapters.registry import system, system_kinds
 from raftmon.driver.checkers.registry import checker_kinds
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.list_entries import checker_lines, format_entry, print_entries
@@ -27,7 +31,9 @@ from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
 from raftmon.monitor.rules.language.condition_words import PACKET_CONDITIONS
 from raftmon.monitor.rules.language.cursor import RuleWord
 from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAGE_CONDITIONS
+from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import unknown
+from raftmon.setup.shipped_files import describe_examples, locate, locate_pages
 
 _FORM_WIDTH = 54  # words of rules come with their parameters
 _PAGE_WIDTH = 100
@@ -41,8 +47,37 @@ def _format_option(name: str, default: object, help: str) -> str:
 
 
 def _list_systems() -> Iterator[str]:
+    yield "Give an option as --system-option NAME=VALUE."
     for name, kind in system_kinds().items():
-        yield from format_entry(name, kind.summary, *((f"server {kind.server}",) if kind.server else ()))
+        is_preset = bool(kind.fixed)  # it has the options of the system above it
+        yield from format_entry(name, kind.summary, *([] if is_preset else _describe_options(name, kind)))
+
+
+def _describe_options(name: str, kind: SystemKind) -> Iterator[str]:
+    """Yield the paragraphs of an adapter's docstring that list its options, each as one line."""
+    try:
+        adapter: object = kind.load()
+        if not inspect.isclass(adapter):  # a function that chooses the class
+            adapter = system(name)
+    except InputError as error:
+        yield str(error)
+        return
+
+    for paragraph in (inspect.getdoc(adapter) or "").split("\n\n"):
+        if paragraph.startswith("Options"):
+            yield locate_pages(" ".join(paragraph.replace("``", "").split()))
+
+
+def _find_example_folders() -> dict[str, Path]:
+    folders = sorted(Path(locate("examples")).iterdir())
+    return {folder.name: folder for folder in folders if folder.is_dir() and folder.name != "__pycache__"}
+
+
+def _list_examples() -> Iterator[str]:
+    for name, folder in _find_example_folders().items():
+        files = sorted(file.name for file in folder.iterdir() if file.is_file())
+        yield from format_entry(f"examples/{name}", ", ".join(files))
+    yield describe_examples()
 
 
 def fold_faults() -> dict[str, FaultKind]:
@@ -68,7 +103,7 @@ def list_fault_needs(kind: FaultKind) -> list[str]:
         "a host beyond the nodes": kind.spares,
         "clients' traffic through the monitor": kind.client_traffic,
         "disks that raftmon serves": kind.disks,
-        "a system whose messages can be edited (docs/reference/raft.md)": kind.messages,
+        f"a system whose messages can be edited ({locate('docs/reference/raft.md')})": kind.messages,
     }
     return [need for need, applies in needs.items() if applies]
 
@@ -130,6 +165,7 @@ LISTS: dict[str, _Listing] = {
         lambda: [row.form for row in TRIGGERS],
         lambda: (f"when {row.form:<{_FORM_WIDTH - 6}}  {row.help}" for row in TRIGGERS),
     ),
+    "examples": (_find_example_folders, _list_examples),
 }
 """What can be listed."""
 

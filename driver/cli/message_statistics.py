@@ -13,6 +13,7 @@ from raftmon.monitor.raft.checks import describe_left_out, list_never_at_stake
 from raftmon.monitor.raft.conformance.rules import UNSEEN
 from raftmon.monitor.raft.inferences import describe_doubts, list_doubted
 from raftmon.monitor.raft.violations import LIMITS
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.numeric_order import sort_numerically
 
 T = TypeVar("T")
@@ -278,7 +279,7 @@ def _print_rules(stats: dict[str, Any]) -> None:
     if not rows:
         return
 
-    print("\nRaft's invariants and rules (docs/reference/raft.md)")
+    print(f"\nRaft's invariants and rules ({locate('docs/reference/raft.md')})")
     print_columns([["rule", "result", "limits of the check"], *rows], "<<<", margin=2)
     print()
     if unexercised:

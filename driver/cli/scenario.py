@@ -14,6 +14,7 @@ from raftmon.driver.scenarios.templates import (
     KINDS,
     new_scenario,
 )
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.shell_commands import format_command
 
 
@@ -31,6 +32,6 @@ def main(arguments: argparse.Namespace) -> int:
     system = arguments.system or fitting_system
     path = new_scenario(arguments.name, system, arguments.kind)
     shown_path = path if path.is_absolute() else f"./{path}"
-    print(f"{shown_path} was created: edit it (docs/scenarios.md), and run it with")
+    print(f"{shown_path} was created: edit it ({locate('docs/scenarios.md')}), and run it with")
     print(f"  {format_command('raftmon', 'reproduce', shown_path)}")
     return 0

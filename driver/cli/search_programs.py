@@ -19,6 +19,7 @@ from raftmon.driver.search.api.records import ApiSearchResult, FoundProgram, Ope
 from raftmon.driver.search.api.runner import SearchListener, search_api, shrink_scenario
 from raftmon.driver.search.engine.report import NOT_REPEATABLE
 from raftmon.setup.errors import EXIT_UNKNOWN
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.shell_commands import format_command
 
 
@@ -101,7 +102,9 @@ def _print_program(finding: FoundProgram) -> None:
     if finding.logs is not None:
         lines.append(("logs", finding.logs))
     if finding.report_privately:
-        lines.append(("private", "this may be a security problem: see docs/search.md before you publish it"))
+        lines.append(
+            ("private", f"this may be a security problem: see {locate('docs/search.md')} before you publish it")
+        )
     if finding.file is not None:
         lines.append(("next", format_command("raftmon", "reproduce", finding.file)))
     print_finding(finding.verdict, f"{finding.kind}: {finding.text}", lines)

@@ -15,6 +15,7 @@ from raftmon.driver.storage.node_logs import LogEntry, NodeLogs
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import read_member_names
 from raftmon.setup.errors import InputError
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.run_log import RunLog
 
 _SHOWN_CHARACTERS = 200
@@ -54,7 +55,7 @@ def list_log_rows(recording: Recording, view: TimelineView, note: Callable[[str]
             note(f"-v adds {counted(len(entries) - len(later), 'log line')} from before second 0")
         entries = later
     if not all(entry.moment.is_exact for entry in entries):
-        note("~ marks a log line whose time is not exact (docs/reference/timeline.md)")
+        note(f"~ marks a log line whose time is not exact ({locate('docs/reference/timeline.md')})")
 
     names = read_member_names(recording.messages)
     rows = []

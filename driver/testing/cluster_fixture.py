@@ -61,6 +61,7 @@ from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.limits import STOP_GRACE_S
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.topology import Link
 from raftmon.setup.util.mechanisms import Peers, check_peers
 from raftmon.setup.util.waiting import NotInTime, eventually
@@ -308,7 +309,9 @@ class TestCluster:
             try:
                 return recording.execute(sql, values).fetchall()
             except sqlite3.Error as error:
-                raise InputError(f"cluster.query: {error}: docs/reference/formats.md has the tables") from None
+                raise InputError(
+                    f"cluster.query: {error}: {locate('docs/reference/formats.md')} has the tables"
+                ) from None
 
     def followers(self) -> list[str]:
         """Return the running nodes except the leader, in order."""

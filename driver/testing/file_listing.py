@@ -17,6 +17,7 @@ from raftmon.monitor.raft.database.contents import list_systems
 from raftmon.monitor.raft.database.query import cluster_now, read_meta
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.inferences import GROUPS, MessageType, list_corrections, list_message_types
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.topology import Host
 from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.waiting import attempt, until
@@ -94,7 +95,9 @@ class Listing:
         """Return a sentence for each response or message that was not understood."""
         warnings = [self.report.warning] if self.report.warning else []
         if not self.kinds:
-            warnings.append("no message was read, so no rule of Raft can be checked (docs/reference/raft-by-names.md)")
+            warnings.append(
+                f"no message was read, so no rule of Raft can be checked ({locate('docs/reference/raft-by-names.md')})"
+            )
         for doubt in self.meta.get("doubts", ()):
             warnings.append(f"{doubt['reason']}, so {len(doubt['rules'])} rules of Raft are not checked")
         return warnings

@@ -18,6 +18,7 @@ from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.options import INVOCATION
 from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED, Ending
 from raftmon.driver.testing.reports import Summary
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.shell_commands import format_command
 
 _RAFT = "raft"
@@ -190,7 +191,7 @@ def format_test(
     if is_rule and summary.ending is Ending.FAILED and not summary.fails_by_verdict:
         details.append(f"rule: {statement_of(test)}")
     if summary.ending in UNDECIDED:
-        details.append("help: docs/troubleshooting.md")
+        details.append(f"help: {locate('docs/troubleshooting.md')}")
     if summary.command:
         details.append(f"repeat: {summary.command}")
     if summary.run and summary.ending not in HARMLESS:

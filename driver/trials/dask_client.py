@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from raftmon.setup.errors import InputError
+from raftmon.setup.shipped_files import locate
 
 DASK_RETRIES = 3
 """How often a request is repeated if its Dask worker dies."""
@@ -53,7 +54,7 @@ def connect_dask(where: str | None) -> Iterator[Any]:
         except (OSError, RuntimeError, TypeError, ValueError) as error:  # Dask raises each for wrong settings of TLS
             raise InputError(
                 f"--dask {address}: no connection to a scheduler ({error}): check the address and Dask's settings of "
-                "TLS (docs/search.md)"
+                f"TLS ({locate('docs/search.md')})"
             ) from error
         stack.enter_context(client)
         yield client

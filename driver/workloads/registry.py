@@ -17,6 +17,7 @@ from raftmon.driver.workloads.base import Workload
 from raftmon.driver.workloads.base import hooks as workload_hooks
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import first_line, kinds_of
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.topology import NODE_NET, Host, Topology
 
 
@@ -74,7 +75,8 @@ def check_fail_over(workload: Workload) -> None:
     if not workload_hooks(workload).can_fail_over:
         raise InputError(
             f"the clients of the workload {workload.name} cannot fail over, because their calls may depend on one "
-            "connection: let them stay on their nodes, or choose a workload such as register (docs/workloads.md)"
+            "connection: let them stay on their nodes, or choose a workload such as register "
+            f"({locate('docs/workloads.md')})"
         )
 
 

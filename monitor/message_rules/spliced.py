@@ -41,6 +41,7 @@ from raftmon.monitor.rules.rule import RuleSet
 from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.topology import Link
 
 _MAX_CONNECTIONS = 1024
@@ -368,8 +369,10 @@ class SplicedRules(SplicingRules):
 
 
 NOT_RECORDED = "--no-record turns off the reading of messages"
-UNREAD = "no codec reads the messages of these nodes (--codec FILE.py adds a codec: docs/reference/raft.md)"
-_NO_UNIT = "the codec has no unit (docs/reference/raft.md)"
+UNREAD = (
+    f"no codec reads the messages of these nodes (--codec FILE.py adds a codec: {locate('docs/reference/raft.md')})"
+)
+_NO_UNIT = f"the codec has no unit ({locate('docs/reference/raft.md')})"
 
 
 def message_rules(

@@ -26,6 +26,7 @@ from raftmon.setup.errors import InputError, RaftmonError, suggestion
 from raftmon.setup.plugins.names import LATEST, in_line, plain_spec
 from raftmon.setup.process import sandbox
 from raftmon.setup.process.commands import step, try_command
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.cache import (
     cache_home,
     ensure_entry,
@@ -277,7 +278,7 @@ def _no_server(asked: str, system: str, system_recipes: Sequence[Recipe], releas
         return InputError(
             f"there is no server {asked!r}: {suggestion(system, known)}there are those of {', '.join(known)} "
             f"(`raftmon servers` lists them), or give {path}; "
-            "a system that raftmon does not know needs an adapter (docs/your-server.md)"
+            f"a system that raftmon does not know needs an adapter ({locate('docs/your-server.md')})"
         )
 
     specs = ", ".join(recipe.spec for recipe in system_recipes)

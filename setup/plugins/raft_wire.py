@@ -13,6 +13,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from raftmon.setup.errors import InputError, suggestion
+from raftmon.setup.shipped_files import locate
 
 NAME = "raft"
 IGNORE = "ignore"
@@ -168,5 +169,5 @@ def parse_settings(text: str) -> WireSettings:
         return WireSettings(descriptor, **content)
     except (ValueError, TypeError) as error:
         raise InputError(
-            f"the settings of the codec raft are invalid ({error}): see docs/reference/raft-by-names.md"
+            f"the settings of the codec raft are invalid ({error}): see {locate('docs/reference/raft-by-names.md')}"
         ) from error

@@ -16,6 +16,7 @@ from typing import Any, Generic, TypeVar
 from raftmon.setup.errors import InputError, suggestion
 from raftmon.setup.plugins.loader import load_failure, load_module
 from raftmon.setup.plugins.user_code import added
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.notices import notify_once
 
@@ -201,7 +202,7 @@ def kinds_of(
         if isinstance(thing, row):
             return thing
         if not callable(thing):
-            raise InputError(f"the {noun} {name} is neither callable nor a {row.__name__}: see {docs}")
+            raise InputError(f"the {noun} {name} is neither callable nor a {row.__name__}: see {locate(docs)}")
         return row(thing, first_line(thing)) if made is None else made(name, thing)  # type: ignore[call-arg]
 
     def fits(thing: Any) -> bool:

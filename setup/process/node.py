@@ -25,6 +25,7 @@ from raftmon.setup.process.crash_reports import find_error, has_crashed
 from raftmon.setup.process.environment import build_environment
 from raftmon.setup.process.limits import describe_size_limits
 from raftmon.setup.process.signals import is_pending
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.secret_variables import redact
 from raftmon.setup.util.shell_commands import describe_command
 from raftmon.setup.util.waiting import until
@@ -308,11 +309,11 @@ class NodeProcess:
         """Return where to find help, what the log says, and the command unless those lines have it."""
         tail = self.tail()
         if START_MARKER in tail:
-            return f"see docs/troubleshooting.md; {self.log} ends:\n{tail}"
+            return f"see {locate('docs/troubleshooting.md')}; {self.log} ends:\n{tail}"
 
         # A stack trace or a usage text may have pushed the reason out of the tail.
         reason = self.last_word()
-        context = f"see docs/troubleshooting.md; its command is `{describe_command(self._argv)}`"
+        context = f"see {locate('docs/troubleshooting.md')}; its command is `{describe_command(self._argv)}`"
         if reason not in tail:
             return f'its log says "{reason}"; {context}; the log is {self.log}'
         return f"{context}; {self.log} ends:\n{tail}"

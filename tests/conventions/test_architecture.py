@@ -70,7 +70,14 @@ def test_the_tour_has_the_sizes_and_the_starting_points_of_its_files():
 
 def test_the_package_holds_a_link_to_each_room_and_its_public_modules_alone():
     entries = {entry.name: entry for entry in (ROOT / "raftmon").iterdir() if entry.name != "__pycache__"}
-    assert set(entries) == {*ROOMS, "__init__.py", "__main__.py", "py.typed", *(f"{name}.py" for name in PUBLIC)}
+    assert set(entries) == {
+        *ROOMS,
+        "docs",
+        "__init__.py",
+        "__main__.py",
+        "py.typed",
+        *(f"{name}.py" for name in PUBLIC),
+    }
     if (ROOT / "raftmon" / "monitor").is_symlink():  # an unpacked sdist holds the folders themselves
         for room in ROOMS:
             assert entries[room].resolve() == ROOT / room

@@ -8,7 +8,6 @@ import sys
 import pytest
 
 from raftmon.setup import install
-from raftmon.setup.errors import NEEDS_LINUX
 from raftmon.setup.host import ROOT, Machine, SetupError
 from tests.support.machine import has_program
 
@@ -35,7 +34,7 @@ def test_macos_gets_one_sentence(tmp_path, command):
     program = program.replace("install.py", str(ROOT / "setup/install.py"))
     words = [sys.executable, "-c", AS_MACOS, program, *arguments]
     done = subprocess.run(words, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
-    assert (done.returncode, done.stdout.count(NEEDS_LINUX)) == (70, 1), done.stdout
+    assert (done.returncode, done.stdout.count("this needs Linux: open the checkout")) == (70, 1), done.stdout
     assert "Traceback" not in done.stdout
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -29,7 +30,7 @@ from raftmon.setup.process import sandbox
 from raftmon.setup.version import read_version
 
 ROOT = Path(__file__).parents[2]
-ROOMS = ("monitor", "adapters", "driver", "setup", "examples")
+ROOMS = ("monitor", "adapters", "driver", "setup", "examples", "docs")
 UNPRIVILEGED = 54321  # a user without an account, a home or a name
 HOSTILE = ("setup.py", "monitor.py", "driver.py", "setup/__init__.py", "tests/__init__.py", "adapters/__init__.py")
 
@@ -149,8 +150,8 @@ class Project:
         for path in (folder, *folder.rglob("*")):
             os.chown(path, uid, uid, follow_symlinks=False)
 
-    def call(self, *words: str) -> str:
-        """Run a command of the venv in the folder and return its output; it must end with 0."""
+    def call(self, *words: str, status: int = 0) -> str:
+        """Run a command of the venv in the folder and return its output; it must end with ``status``."""
         kept = {name: value for name, value in os.environ.items() if not name.startswith(("RAFTMON", "PYTHON", "VIRT"))}
         environment = {
             **kept,
@@ -167,7 +168,7 @@ class Project:
             command, cwd=self.folder, env=environment, capture_output=True, text=True, timeout=240, check=False
         )
         said = done.stdout + done.stderr
-        assert done.returncode == 0, f"{' '.join(words)} ended with {done.returncode}\n{said}"
+        assert done.returncode == status, f"{' '.join(words)} ended with {done.returncode}\n{said}"
         assert "was imported" not in said
         return said
 
@@ -223,12 +224,33 @@ def test_everything_works_from_a_wheel_in_a_folder_with_names_like_ours(project:
         assert "1 passed" in call("python", "-m", "pytest", "-q", "test_mine.py")
     if not thorough:
         return
+    check_shipped_files(project)
     assert "MsgVoteResp" in call("python", "-m", "raftmon.examples.recording")
     assert "VALID" in call("raftmon", "check", "--store", "runs").upper()
     assert "VALID" in call("raftmon", "run", "--system", "./my_system.py", "--duration", "1", "--fault", "none")
     call("raftmon", "test", "adapter", "./my_system.py")
     assert "1 passed" in call("raftmon", "test", "all", "-k", "changed_nothing")
     assert "1 passed" in call("pytest", "-q", "test_mine.py")
+
+
+def check_shipped_files(project: Project) -> None:
+    """The pages that help, an error and a verdict name exist, and the examples can be had."""
+    call = project.call
+    (project.folder / "no.rules").write_text("n1->n2 drop\n")
+    idle_rule = ("--rule", "n1->n2 payload > 60000 drop")
+    for said in (
+        call("raftmon", "--help"),
+        call("raftmon", "run", "--rules", "no.rules", status=64),
+        call("raftmon", "run", "--duration", "1", "--fault", "none", *idle_rule, status=2),
+    ):
+        unbroken = re.sub(r"/[ │]*\n[ │]*", "/", said)  # the verdict's box breaks a long path after a slash
+        pages = re.findall(r"[^\s(]+\.md\b", unbroken)
+        assert pages, said
+        assert all(Path(page).is_relative_to(project.installed.site) and Path(page).is_file() for page in pages), pages
+
+    copy = re.search(r"`(cp -r .*)`", call("raftmon", "list", "examples"))[1]
+    run(["sh", "-c", copy], project.folder)
+    assert (project.folder / "examples" / "rules" / "drop_k1.py").is_file()
 
 
 @pytest.mark.servers

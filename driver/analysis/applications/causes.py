@@ -12,6 +12,7 @@ from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.storage.applications import EventKind
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Explanation
+from raftmon.setup.shipped_files import locate
 
 _SHOWN_LEASES = 5
 
@@ -124,5 +125,7 @@ def _advise(conflict: HolderConflict) -> str:
 
     advice = f"Nothing stopped {stale.instance}: the protected resource has to check a fencing token"
     if stale.token is None and not stale.hold_id:
-        advice += f". If {stale.instance} had acquired the lock again, print token= or id= (docs/applications.md)"
+        advice += (
+            f". If {stale.instance} had acquired the lock again, print token= or id= ({locate('docs/applications.md')})"
+        )
     return advice

@@ -41,6 +41,7 @@ from raftmon.monitor.raft.inferences import describe_doubts, describe_inferred, 
 from raftmon.monitor.raft.violations import INVARIANTS
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.monitor.stored_counters import Counters
+from raftmon.setup.shipped_files import locate
 
 _SHOWN = 5
 _SILENT_BYTES = 10_000  # a capture of this size may have only its header and failed handshakes
@@ -144,7 +145,7 @@ class Invariants:
             sentence = "no Raft message was seen on the wire"
         elif corrections:
             sentence = "; ".join(describe_doubts(meta))
-            remedy = f"{'; '.join(corrections)} (docs/reference/raft-by-names.md)"
+            remedy = f"{'; '.join(corrections)} ({locate('docs/reference/raft-by-names.md')})"
         elif self.raised:  # an exception of the codec ends the checks
             why = "" if self.raised in unchecked else f"; the codec raised {self.raised}"
             sentence = f"no Raft invariant violated in the {messages:,} messages that were understood"
@@ -203,7 +204,7 @@ def unread_wire(counters: Counters, system: str, nodes: object = None) -> str | 
             "terminate TLS, because a proxy would hide the handshakes, resets and buffering that TLS adds"
         )
     if clauses := [*filter(None, [describe_inferred(messages)]), *describe_doubts(messages)]:
-        return f"0 Raft messages were recognised: {'; '.join(clauses)} (docs/reference/raft-by-names.md)"
+        return f"0 Raft messages were recognised: {'; '.join(clauses)} ({locate('docs/reference/raft-by-names.md')})"
 
     unread = sum(int(messages.get(name) or 0) for name in _UNREAD)
     known = SYSTEMS.get(system)
@@ -219,11 +220,11 @@ def unread_wire(counters: Counters, system: str, nodes: object = None) -> str | 
             return None
         return (
             f"0 Raft messages read in {recorder.packets:,} packets between nodes, so Raft's rules and the "
-            "log were not checked (docs/reference/raft-by-names.md)"
+            f"log were not checked ({locate('docs/reference/raft-by-names.md')})"
         )
     return (
         f"0 Raft messages read in {decimal(unread, precision=0)} between nodes: no codec recognizes their protocol, so "
-        "Raft's rules were not checked (--codec FILE.py adds a codec: docs/reference/raft.md)"
+        f"Raft's rules were not checked (--codec FILE.py adds a codec: {locate('docs/reference/raft.md')})"
     )
 
 

@@ -18,6 +18,7 @@ from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.events import MemberChanged
 
 _WRITES = ("write", "cas", "add", "append", "enqueue", "delete")
@@ -99,7 +100,7 @@ def _report_isolated_leader(isolation: Isolation, writes: list[Operation], began
     else:
         valid = Valid.UNKNOWN
         why = "whether it needs a majority is not known"
-        advice = "give the adapter needs_majority = True or False (docs/adapters.md)"
+        advice = f"give the adapter needs_majority = True or False ({locate('docs/adapters.md')})"
 
     counterexample = Counterexample(tuple(writes[:_SHOWN]), reason, writes[0].key, writes[0].return_ns)
     details = {**isolation._asdict(), "writes": len(writes)}

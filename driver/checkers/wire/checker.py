@@ -31,6 +31,7 @@ from raftmon.driver.histories.byte_text import RECORDED_BYTES
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
 from raftmon.driver.quantities import counted
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.grouping import group_pairs
 
 _PLACES_PER_INDEX = 1 << 20
@@ -433,7 +434,7 @@ def _describe_agreement(entries: int, writes: list[Operation], reads: int, unsai
     agrees = f"the log on the wire ({entries:,} committed writes) agrees with the clients: {attempts}"
     if unsaid:
         names = ", ".join(unsaid)
-        why = f"the codec does not say what {names} entries do (docs/reference/raft.md)"
+        why = f"the codec does not say what {names} entries do ({locate('docs/reference/raft.md')})"
         return f"{agrees}; nothing else was compared, as {why}"
     return f"{agrees}, {reads:,} reads"
 

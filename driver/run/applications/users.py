@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from raftmon.setup.errors import InputError
 from raftmon.setup.process import user_launcher
+from raftmon.setup.shipped_files import locate
 
 _MAX_ID = 2**32 - 2
 
@@ -49,6 +50,6 @@ def prepare_launcher(user: UnixUser) -> tuple[str, ...]:
     if trial.returncode:
         raise InputError(
             f"a program that runs as {user.name} needs a user namespace, which this machine refuses "
-            f"({trial.stderr.strip()}): allow them (docs/troubleshooting.md), or leave the user out"
+            f"({trial.stderr.strip()}): allow them ({locate('docs/troubleshooting.md')}), or leave the user out"
         )
     return launcher

@@ -12,6 +12,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.location import MESSAGES_FILE
 from raftmon.monitor.raft.database.reading import want
 from raftmon.setup.process.limits import free_memory
+from raftmon.setup.shipped_files import locate
 
 _LOW_DISK_MB = 256.0
 _LEAST_FREE_BYTES = 8_000_000  # for the results and the report
@@ -29,7 +30,7 @@ def describe_shortage(folder: RunFolder) -> str:
         return ""
     return (
         f"only {free_mb:.1f} MB are free on the disk that holds {folder.path} (etcd takes 64 MB per node for its "
-        "log at once): make room, or give --store a folder on another disk (docs/troubleshooting.md)"
+        f"log at once): make room, or give --store a folder on another disk ({locate('docs/troubleshooting.md')})"
     )
 
 

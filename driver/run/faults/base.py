@@ -24,6 +24,7 @@ from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.topology import Link, Topology
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.numeric_order import sort_numerically
@@ -216,8 +217,8 @@ SELECTORS = ("leader", "one", "follower", "minority", "majority", "all", "all-bu
 
 
 HOW_TO_FIND_LEADER = (
-    "choose a fault such as kill-one or kill-n1, or give a --codec that reads the messages (docs/reference/raft.md). "
-    "An adapter in Python may have a method leadership instead"
+    "choose a fault such as kill-one or kill-n1, or give a --codec that reads the messages "
+    f"({locate('docs/reference/raft.md')}). An adapter in Python may have a method leadership instead"
 )
 
 
@@ -468,7 +469,7 @@ class FaultKind:
         if hooks(cluster.adapter).peers_use_tls:
             return f"{need}, and {ENCRYPTED}: run it without TLS"
 
-        advice = "use a system whose messages raftmon edits (docs/reference/raft.md), without --no-record"
+        advice = f"use a system whose messages raftmon edits ({locate('docs/reference/raft.md')}), without --no-record"
         if not action:
             advice += ", or give the fault a time such as @5s..8s"
         return f"{need}: {advice}"
@@ -504,5 +505,5 @@ class FaultKind:
             parameters = ", ".join(["self", "name", *(f"{option}={value!r}" for option, value in values.items())])
             raise InputError(
                 f"--fault {name}: its constructor must take the fault's name, followed by its options: write "
-                f"`def __init__({parameters})` (docs/faults.md)"
+                f"`def __init__({parameters})` ({locate('docs/faults.md')})"
             ) from error

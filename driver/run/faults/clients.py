@@ -14,6 +14,7 @@ from raftmon.driver.run.faults.base import ActedReceipt, Effect, Receipt, Target
 from raftmon.driver.run.faults.links import Partition
 from raftmon.driver.run.faults.nodes import PauseFault
 from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.topology import Link
 from raftmon.setup.util.waiting import until
 
@@ -31,7 +32,7 @@ def _why_no_host(fault: str, selector: str, target: Target, *, needs_application
 
     hosts = target.application_hosts
     if not hosts and (needs_application or selector == "holder"):
-        return "it needs your own program: give --client, or call cluster.spawn (docs/applications.md)"
+        return f"it needs your own program: give --client, or call cluster.spawn ({locate('docs/applications.md')})"
     if needs_application and selector in names and selector not in hosts:
         return f"no program runs on {selector}"
     return None

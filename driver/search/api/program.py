@@ -9,6 +9,7 @@ from typing import Any
 from raftmon.adapters.api_spec import RECREATE
 from raftmon.driver.search.api.findings import short
 from raftmon.setup.errors import InputError
+from raftmon.setup.shipped_files import locate
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,7 +130,7 @@ class Program:
 def program_of(value: Any, known: Mapping[str, Any] | None = None) -> Program:
     """Parse a program from JSON. Raises InputError if it is invalid, or if a request is not in ``known``."""
     if not isinstance(value, Mapping) or not isinstance(value.get("steps"), Sequence):
-        raise InputError(f'a program is an object with "steps", not {short(value, 80)}: see docs/search.md')
+        raise InputError(f'a program is an object with "steps", not {short(value, 80)}: see {locate("docs/search.md")}')
 
     objects: tuple[Mapping[str, Any], ...] = tuple(value.get("objects") or ({},))
     steps = tuple(_parse_step(step, number, len(objects), known) for number, step in enumerate(value["steps"], 1))

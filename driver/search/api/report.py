@@ -27,6 +27,7 @@ from raftmon.driver.search.api.spec_loader import declared_api
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.sandbox import sandboxed
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.atomic_write import write_whole
 
 CLIENTS = "python"
@@ -310,8 +311,8 @@ def _module_variables(loaded: LoadedScenario) -> Mapping[str, Any]:
     """Return the variables of a scenario's module. Raises InputError if it has no ``PROGRAM``."""
     if "PROGRAM" not in loaded.data:
         raise InputError(
-            f"{loaded.scenario.name} has no PROGRAM over the server's API (docs/search.md), so there is no script "
-            "without raftmon, and no report"
+            f"{loaded.scenario.name} has no PROGRAM over the server's API ({locate('docs/search.md')}), "
+            "so there is no script without raftmon, and no report"
         )
     return loaded.data
 

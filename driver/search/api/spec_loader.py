@@ -19,6 +19,7 @@ from raftmon.driver.search.api.generator import FAULT_WEIGHTS
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.loader import load_module
 from raftmon.setup.plugins.registry import is_file
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.file_names import has_suffix
 
@@ -154,8 +155,8 @@ def declared_api(name: str) -> Api:
     adapter = system(name)
     if not has_registers(adapter):
         raise InputError(
-            f"programs cannot be played on {name}: it declares no API, and has no nodes with registers; docs/search.md "
-            "says how to declare one"
+            f"programs cannot be played on {name}: it declares no API, and has no nodes with registers; "
+            f"{locate('docs/search.md')} says how to declare one"
         )
     return RegistersApi(adapter)
 

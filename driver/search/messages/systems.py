@@ -13,6 +13,7 @@ from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file, whole_path
+from raftmon.setup.shipped_files import locate
 
 _NODES = 3
 _OWN = SearchedSystem()
@@ -48,7 +49,9 @@ def _describe_adapter_file(file: str, codecs: Iterable[str]) -> SearchedSystem:
             reason = f"no codec reads what {name} says: give one with --codec (a name or FILE.py)"
         else:
             reason = "its codec has no unit"
-        raise InputError(f"the messages of {file} cannot be delivered one by one: {reason} (docs/reference/raft.md)")
+        raise InputError(
+            f"the messages of {file} cannot be delivered one by one: {reason} ({locate('docs/reference/raft.md')})"
+        )
 
     searched = _OWN_IN_ORDER if codec is not None and codec.in_order else _OWN
     # Schedules crash no node if the adapter declares that its system does not survive that.

@@ -45,6 +45,7 @@ from raftmon.monitor.raft.codecs.by_names.nesting import IDS_PER_TERM
 from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.events import NodeLostPower
 from raftmon.setup.util.numeric_order import sort_numerically
 
@@ -439,7 +440,7 @@ class TestRaft(SteeredNetwork):
         if append is None:
             self._require_alive()
             if other := self.sent(f"source {leader} MsgApp", is_new, after=began_ns):
-                question = "does the client open a session first (docs/your-server.md)?"
+                question = f"does the client open a session first ({locate('docs/your-server.md')})?"
                 advice += f"\n{leader} appended entry {other.last_index}, which lacks the write: {question}"
             if proposal.error is None:
                 self._give_up(f"an append of {leader} with the write{advice}")

@@ -21,6 +21,7 @@ from raftmon.monitor.raft.codecs.units import UnitProgress as UnitProgress
 from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
 from raftmon.setup.errors import InputError
+from raftmon.setup.shipped_files import locate
 
 _BACKSLASH = ord("\\")
 _QUOTE = ord('"')
@@ -245,7 +246,7 @@ def unit_of(tap: type[FramedTap]) -> Callable[[bytes | bytearray], int | None]:
         raise InputError(
             f"unit_of takes the class of a tap that says where a message ends (end_of), not {tap!r}: subclass one of "
             "raftmon.codecs' framings, or write unit(data) yourself; over HTTP, give **HTTP_ROW "
-            "(docs/reference/raft.md)"
+            f"({locate('docs/reference/raft.md')})"
         )
     if issubclass(tap, CodecTap) and tap.rule_unit is not None:
         return tap.rule_unit
@@ -318,7 +319,7 @@ def _make_framer(tap: Any) -> FramedTap:
     except Exception as error:
         raise InputError(
             f"unit_of cannot make a {tap.__name__} of (out, flow, joined=False): {type(error).__name__}: {error}; "
-            "write unit(data) yourself (docs/reference/raft.md)"
+            f"write unit(data) yourself ({locate('docs/reference/raft.md')})"
         ) from error
     return framer
 

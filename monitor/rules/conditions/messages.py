@@ -11,6 +11,7 @@ from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS, Value, expand_va
 from raftmon.monitor.raft.message import MessageHead
 from raftmon.monitor.rules.conditions import COMPARE, TESTS, Always, Match, Never, Size, leaves
 from raftmon.setup.errors import InputError
+from raftmon.setup.shipped_files import locate
 
 HeadTest = Callable[[MessageHead], bool]
 
@@ -96,6 +97,6 @@ def head_test(match: Match) -> HeadTest:
         if leaf.stage != "message" and not isinstance(leaf, Always | Never | Size):
             raise InputError(
                 f"a message rule cannot ask for {type(leaf).__name__}, which only packets have: name links, kinds, or "
-                "fields such as term, size and key (docs/reference/filters.md)"
+                f"fields such as term, size and key ({locate('docs/reference/filters.md')})"
             )
     return cast("HeadTest", match.compile(cast("Any", None)))

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
+import subprocess
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
-from raftmon.adapters.registry import SYSTEMS
+from raftmon.adapters.registry import SYSTEMS, system
 from raftmon.driver.checkers.registry import CHECKERS
 from raftmon.driver.cli import main
 from raftmon.driver.cli.listing import LISTS
@@ -17,6 +20,7 @@ from raftmon.monitor.message_rules.triggers import TRIGGERS
 from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
 from raftmon.monitor.rules.language.condition_words import PACKET_CONDITIONS
 from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAGE_CONDITIONS
+from raftmon.setup.errors import InputError
 
 ROWS = {"systems": SYSTEMS, "faults": catalogue(), "checkers": CHECKERS, "workloads": WORKLOADS}
 
@@ -55,6 +59,32 @@ def test_options_of_a_fault_are_listed_with_default_and_meaning(capsys: pytest.C
         for option, known in kind.options.items():
             assert f"{option}={known.default}" in text
             assert known.help in text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [name for name, kind in SYSTEMS.items() if not kind.fixed])
+def test_a_system_is_listed_with_each_option_that_it_accepts(name: str, capsys: pytest.CaptureFixture[str]):
+    with pytest.raises(InputError, match="has no option 'absent'; it has ") as refusal:
+        system(name, {"absent": 1})
+    accepted = set(str(refusal.value).partition("; it has ")[2].split(", ")) - {"no options at all"}
+
+    assert main(["list", "systems"]) == 0
+    entry = re.search(rf"^{name}  .*\n( .*\n)*", capsys.readouterr().out, re.MULTILINE).group()
+    assert accepted - set(re.findall(r"\w+", entry)) == set()
+
+
+def test_a_missing_example_is_found_after_the_command_that_the_error_names(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    assert main(["run", "--rules", "examples/rules/not_ours.py"]) == 64
+    assert "cp -r" not in capsys.readouterr().err
+
+    assert main(["run", "--rules", "examples/rules/drop_k1.py@1s.."]) == 64
+    copy = re.search(r"`(cp -r .*)`", capsys.readouterr().err)[1]
+    assert main(["list", "examples"]) == 0
+    assert copy in capsys.readouterr().out
+
+    subprocess.run(copy, shell=True, check=True)
+    assert Path("examples/rules/drop_k1.py").is_file()
 
 
 def test_without_a_word_the_names_of_all_lists_fit_on_a_screen(capsys: pytest.CaptureFixture[str]):

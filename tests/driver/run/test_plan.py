@@ -56,7 +56,10 @@ def test_rules_and_scripts_are_looked_at_before_anything_starts():
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("# big ones\nbig: n1->n2 payload > 1000 delay 50ms\n", r"--rules takes Python \(docs/rules.md\).* to --rule"),
+        (
+            "# big ones\nbig: n1->n2 payload > 1000 delay 50ms\n",
+            r"--rules takes Python \(.*docs/rules.md\).* to --rule",
+        ),
         ("n1->n2 dorp\nudp reject\n", "--rule 'udp reject'"),
         ("from raftmon.rules import drop\n\ndef packet(view:\n", r"is not valid Python; line 3: def packet\(view:"),
         ("\0", "save it as UTF-8"),

@@ -59,7 +59,7 @@ def test_an_own_system_needs_a_codec_that_cuts_its_messages(tmp_path: Path, caps
     assert main(words) == 64
     assert "no codec reads what my-raft says: give one with --codec (a name or FILE.py)" in capsys.readouterr().err
     assert main([*words, "--codec", str(codec)]) == 64
-    assert "its codec has no unit (docs/reference/raft.md)" in capsys.readouterr().err
+    assert "its codec has no unit (" in capsys.readouterr().err
 
 
 def test_an_own_system_whose_connections_count_on_every_message_is_searched_in_order(

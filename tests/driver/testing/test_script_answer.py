@@ -12,6 +12,7 @@ from raftmon.driver.testing.reports import Summary
 from raftmon.driver.testing.script_answer import TestedServer, format_answer
 from raftmon.driver.testing.script_output import EarlierFindings, format_test, format_totals
 from raftmon.driver.testing.script_screen import ScriptScreen
+from raftmon.setup.shipped_files import locate
 
 OLD = TestedServer("etcd", "etcd@3.5.2", "3.5.2", KNOWN_BUGS, "quotas")
 NESTED = Sighting("authentication", "nested write permitted", "n1 is wrong", "etcd-nested-txn", "3.5.2")
@@ -75,7 +76,7 @@ def test_a_test_that_passed_has_one_line_unless_verbose(verbose, messages):
 
 def test_only_the_test_that_was_not_set_up_names_the_troubleshooting_page():
     rows = format_rows(SUMMARIES)
-    assert rows[-2:] == ["one_vote not set up timed out", "help: docs/troubleshooting.md"]
+    assert rows[-2:] == ["one_vote not set up timed out", f"help: {locate('docs/troubleshooting.md')}"]
     assert rows.count(rows[-1]) == 1
 
 

@@ -145,7 +145,7 @@ def test_a_failed_start_quotes_its_reason_from_above_a_long_text(make, reason, h
 def test_a_node_that_is_never_ready_is_told_after_the_timeout(make):
     node = make(SAYS_HELLO_AND_WAITS, clock=iter(range(0, 1000, 10)).__next__)
     node.start()
-    with pytest.raises(NodeStartError, match=r"n1 was not ready after 25 s; see docs/troubleshooting\.md"):
+    with pytest.raises(NodeStartError, match=r"n1 was not ready after 25 s; see .*docs/troubleshooting\.md"):
         node.wait_ready(lambda: False, 25, poll_s=0)
 
 

@@ -6,6 +6,8 @@ import re
 import textwrap
 from collections.abc import Iterable, Sequence
 
+from raftmon.setup.shipped_files import locate
+
 _MIN_SUMMARY_WORDS = 6
 _CODE = re.compile(r"(`[^`]+`)")
 _DEFINITION = re.compile(r"^(`.*)\n((?: {4}.*(?:\n|$))+)", re.MULTILINE)
@@ -14,7 +16,7 @@ _PAGE = re.compile(r"\bdocs/([\w/-]+\.md)")
 
 def format_prose(text: str) -> str:
     """Return the text with links to the pages that it names. Characters that Markdown would swallow are escaped."""
-    pieces = _CODE.split(text.replace("``", "`"))
+    pieces = _CODE.split(text.replace("``", "`").replace(locate("docs"), "docs"))
     for index in range(0, len(pieces), 2):
         escaped = re.sub(r"<(?=[A-Za-z/])|(?<![\w*])\*(?![\w*])", r"\\\g<0>", pieces[index])
         pieces[index] = _PAGE.sub(r"[\1](../\1)", escaped)
