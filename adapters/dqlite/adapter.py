@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +21,15 @@ from raftmon.setup.topology import Host, Topology, node_at
 API_PORT = 8001
 PEER_PORT = 9001
 _ASK_AGAIN_S = 0.1
+_MOST_REPLICAS = 6
+"""Three voters and three stand-bys get the log. Nodes that join after them are spares."""
+
+
+def _list_replicas(node: Host) -> list[tuple[str, int]]:
+    """Return the addresses of the nodes that have the log, if this node joins as a spare."""
+    if node.index <= _MOST_REPLICAS:
+        return []
+    return [(replace(node, index=index).address, PEER_PORT) for index in range(1, _MOST_REPLICAS + 1)]
 
 
 class DqliteAdapter:
@@ -88,8 +99,9 @@ class DqliteAdapter:
             client.make_tables()
             client.read("raftmon-ready")
 
+        connect = partial(DqliteClient, (node.address, PEER_PORT), members=_list_replicas(node))
         each_s = topology.allow_for_latency(3.0)
-        return serves(lambda seconds: DqliteClient((node.address, PEER_PORT), seconds), ask, timeout_s, each_s)
+        return serves(connect, ask, timeout_s, each_s)
 
     def joinable(self, node: Host, timeout_s: float) -> bool:
         """See ``Joinable``. The API follows the tables: two nodes that create them at once lock the database."""
@@ -98,7 +110,9 @@ class DqliteAdapter:
 
     def connect(self, node: Host, timeout_s: float) -> Client:
         """See ``Adapter``. The client finds the leader through this node."""
-        return DqliteClient((node.address, PEER_PORT), timeout_s, leader_reads=self._leader_reads)
+        return DqliteClient(
+            (node.address, PEER_PORT), timeout_s, leader_reads=self._leader_reads, members=_list_replicas(node)
+        )
 
     def move_leader(self, leader: Host, to: Host, timeout_s: float) -> str:
         address = (leader.address, PEER_PORT)

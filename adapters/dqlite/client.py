@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import struct
 import time
+from collections.abc import Sequence
 from typing import Any
 
 import orjson
@@ -129,10 +130,16 @@ class DqliteConnection:
 
 
 class DqliteClient:
-    """Sends reads, writes and cas to the leader that a node reports. Only SQLITE_BUSY, a refusal, is repeated."""
+    """Sends reads, writes and cas to the leader that a node reports. Only SQLITE_BUSY, a refusal, is repeated.
 
-    def __init__(self, address: Address, timeout_s: float, *, leader_reads: bool = False) -> None:
+    ``members`` are asked for the leader if the node is a spare, which gets no log and so knows no other node.
+    """
+
+    def __init__(
+        self, address: Address, timeout_s: float, *, leader_reads: bool = False, members: Sequence[Address] = ()
+    ) -> None:
         self._address = address
+        self._members = members
         self._timeout_s = timeout_s
         self._leader_reads = leader_reads
         self._connection: DqliteConnection | None = None
@@ -255,7 +262,7 @@ class DqliteClient:
         return self._connection
 
     def _leader_of_voters(self, deadline: float) -> str:
-        """Return the leader's address as reported by the voters, if this node is a stand-by.
+        """Return the leader's address as reported by the voters, if this node is a stand-by or a spare.
 
         dqlite reports the leader only to voters, of which there are three. If this node is a voter, the result is
         empty: it knows no leader, and other nodes are not asked instead.
@@ -266,7 +273,7 @@ class DqliteClient:
         if self._address in voters:
             return ""
 
-        for address in voters:
+        for address in voters or self._members:
             with contextlib.suppress(Definite):
                 if leader := DqliteClient(address, max(0.001, deadline - time.monotonic())).leader():
                     return leader

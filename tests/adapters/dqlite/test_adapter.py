@@ -83,6 +83,17 @@ def test_a_read_moves_the_fence_first_and_gives_the_value():
     assert b"fence" in server.asked[-2][1]
 
 
+def test_the_client_of_a_spare_asks_the_members_for_the_leader():
+    no_nodes = (3, struct.pack("<Q", 0))
+    spare = Server(no_nodes, no_nodes, leads=False)
+    leader = Server(result(1))
+    with pytest.raises(Definite, match="knows no leader"):
+        spare.client().write("a", 1)
+
+    DqliteClient(spare.listener.getsockname(), 10.0, members=[leader.listener.getsockname()]).write("a", 1)
+    assert b"INSERT" in leader.asked[-1][1]
+
+
 def test_a_key_that_is_not_there_is_none():
     assert Server(result(1), rows(None)).client().read("a") is None
 
