@@ -130,7 +130,7 @@ def _draw_legend(*, has_repeats: bool, has_warning: bool) -> Iterator[str]:
         "median latency; answered calls": draw_sample(_MAIN),
         "99th percentile": draw_sample(_P99),
         "failed": draw_sample(_FAILED),
-        "unknown outcome": draw_sample(_UNKNOWN),
+        "unknown": draw_sample(_UNKNOWN),
     }
     if has_repeats:
         curves["runs after the first"] = draw_sample(_OTHER)
