@@ -61,6 +61,7 @@ class RuleWindowRow(Struct, frozen=True, omit_defaults=True):
     hits: int
     links: list[str]
     leaky: bool = False
+    """Whether packets could bypass the rule, because it was paused or came after an ``accept``."""
     fault_id: str = ""
     """The fault that the rule carries out. Empty for other rules, and for that which silences a dead node's host."""
     delay_s: float | None = None
@@ -137,6 +138,7 @@ class LoadCounts(Struct, frozen=True, omit_defaults=True):
     busy: float
     busy_most: float
     starved_ns: list[tuple[int, int]] = []
+    """The latest periods in which the monitor was stalled, or packets waited for it although it was not busy."""
     bottleneck: Bottleneck | None = None
 
 
@@ -145,13 +147,17 @@ class MessageCounts(Struct, frozen=True):
 
     undeliverable: int = 0
     edits_refused: int = 0
+    """Edits that were left out, because too much of their stream was unacknowledged."""
     held: int = 0
     gathered: int = 0
+    """Packets that waited for the rest of their message, and then passed."""
     gathered_in_vain: int = 0
+    """Packets that waited likewise, and whose bytes the monitor then took over."""
     links: dict[str, dict[str, int]] = {}
     """The fields of each link's ``Reach``."""
     lateness_ms: Percentiles = Percentiles()
     observer_overruns: int = 0
+    """How often the decoding of copies fell too far behind, and started again."""
     one_way: bool = True
     sent: int = 0
     failed: int = 0
@@ -168,6 +174,7 @@ class RecorderCounts(Struct, frozen=True):
     bytes: int = 0
     lag_ms: Percentiles = Percentiles()
     heads_lag_ms: Percentiles = Percentiles()
+    """How far the recorder lags in knowing the leader."""
     waiting_bytes: int = 0
     most_waiting_bytes: int = 0
     incomplete_bytes: int = 0
@@ -185,22 +192,30 @@ class Counters(Struct, frozen=True):
     judged: int = 0
     dropped: int = 0
     absorbed: int = 0
+    """Acknowledgements of bytes that the monitor itself had sent."""
     delayed: int = 0
     copied: int = 0
     modified: int = 0
     injected: int = 0
     inject_failed: int = 0
     unknown_link: int = 0
+    """Packets from unknown addresses."""
     malformed: int = 0
     truncated: int = 0
+    """Packets that arrived truncated. Packet rules see zeros for the rest, and can only drop or delay them."""
     queue_id_gaps: int = 0
     passed: int = 0
     clock_sets: int = 0
+    """How often the wall clock was stepped."""
     copies_lost: int = 0
+    """Packets that the kernel forwarded, and whose copy for the monitor was lost."""
     copies_cut: int = 0
     hold_overflow: int = 0
+    """Packets that were sent without their delay, because too many were already held."""
     comments_cut: int = 0
+    """Packets with more actions on messages than their comment holds."""
     connections_reset: int = 0
+    """Edited connections that an attached monitor reset when it ended."""
     own_errors: int = 0
     task_refused: int = 0
     own_time_us: Percentiles = Percentiles()
@@ -208,11 +223,13 @@ class Counters(Struct, frozen=True):
 
     # The kernel's queue (``QueueCounters``). None stands for a count that is not known.
     drop_source: str = ""
+    """Where the counts come from. Without root it is ``socket``, and ``queue_kernel_dropped`` is None."""
     queue_length: int | None = None
     queue_length_most: int | None = None
     queue_kernel_dropped: int | None = None
     queue_user_dropped: int | None = None
     queue_dropped_ns: int | None = None
+    """When the monitor last noticed a drop."""
     load: LoadCounts | None = None
 
     # The processes and the traffic.
@@ -220,15 +237,18 @@ class Counters(Struct, frozen=True):
     stalls_began_ns: dict[str, int] = {}
     whole_segments: bool = False
     socket_limit_bytes: int | None = None
+    """``net.core.rmem_max`` if it limited the monitor's sockets."""
     record: bool = False
     compiled: bool = False
     links: dict[str, int] = {}
     library: str = ""
+    """The codec that was detected from the first bytes, if a TOML file names none."""
     tls: bool = False
     tcp_congestion_control: str | None = None
     held: int = 0
     held_most: int = 0
     gap_waited: int = 0
+    """Segments that waited behind a lost one. ``gap_dropped`` counts those for which no room was left."""
     gap_dropped: int = 0
     recorder_lost_packets: int = 0
     recorder_lost_bytes: int = 0
@@ -240,18 +260,22 @@ class Counters(Struct, frozen=True):
     rule_owners: dict[str, RuleOwner] = {}
     """The rules that are not the user's."""
     fault_links: dict[str, list[str]] = {}
+    """The links on which each active rule of a fault has acted."""
     message_rules: list[str] | None = None
     """The rules that count messages instead of packets. None if that is not known."""
     messages: MessageCounts = msgspec.field(default_factory=MessageCounts)
     node_acts: list[NodeActRow] = []
+    """Only the latest signals, and both ends of series of equal ones. ``events.jsonl`` has all."""
     rules_waiting: dict[str, str] = {}
     rules_refused: dict[str, str] = {}
     rules_given: dict[str, str] = {}
+    """The line or file of each rule that the monitor was started with."""
     rules_optional: list[str] = []
     rules_unmet: dict[str, str] = {}
     hooks_failed: dict[str, str] = {}
     reloads_failed: list[str] = []
     rules_forgotten: int = 0
+    """Removed rules that are too old to be kept in ``rules``."""
     rules_spent: list[str] = []
     rules_hung: list[str] = []
     rules_overtaken: list[str] = []

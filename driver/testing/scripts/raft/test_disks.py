@@ -82,7 +82,10 @@ def _stall_store(raft: TestRaft, follower: str) -> bool:
 
 @pytest.mark.cluster(unless=lacks_members)
 def test_unapplied_removal_counts(raft: TestRaft) -> None:
-    """A node that knows that a removal is committed counts no vote of that member, even if its store lags (4.1)."""
+    """A node that knows that a removal is committed counts no vote of that member, even if its store lags (4.1).
+
+    The test can stall a node's store only if the server syncs that store within a second of a write.
+    """
     leader, follower, removed = raft.nodes
     is_stalled = _stall_store(raft, follower)
 
@@ -193,7 +196,10 @@ def _lacks_crashes(adapter: object) -> str | None:
     unless=lambda adapter: lacks_snapshots(adapter) or _lacks_crashes(adapter), configure=with_early_snapshots
 )
 def test_crash_during_snapshot(raft: TestRaft) -> None:
-    """A node that crashes at any step of storing a snapshot starts again, and gets the leader's state (5.1)."""
+    """A node that crashes at any step of storing a snapshot starts again, and gets the leader's state (5.1).
+
+    The node is killed during each of its first eight syncs. No power cut is simulated.
+    """
     follower = raft.nodes[1]
     snapshots = f"target {follower} MsgSnap"
     miss_writes(raft, follower)
@@ -241,7 +247,10 @@ def _lacks_repair(adapter: object) -> str | None:
 
 @pytest.mark.cluster(unless=_lacks_repair)
 def test_torn_append_is_repaired(raft: TestRaft) -> None:
-    """A node discards an append that a power cut has torn. The entries before and after it stay durable (3.8)."""
+    """A node discards an append that a power cut has torn. The entries before and after it stay durable (3.8).
+
+    Pages are torn at random, which may leave nothing to repair.
+    """
     follower = raft.nodes[1]
     occasion = f"after a power cut had torn an append of {follower}"
     for _ in range(_MOST_CRASHES):

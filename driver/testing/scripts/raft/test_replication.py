@@ -106,7 +106,10 @@ def test_late_append_cuts_nothing(raft: TestRaft) -> None:
 
 
 def test_late_heartbeat_cuts_nothing(raft: TestRaft) -> None:
-    """An append without entries conflicts with none, so it deletes none (figure 2, AppendEntries 3)."""
+    """An append without entries conflicts with none, so it deletes none (figure 2, AppendEntries 3).
+
+    On etcd, the evidence may show the response to the previous heartbeat, because these responses have no index.
+    """
     situations.require_late_delivery(raft)
     leader, follower, _ = raft.nodes
     late = raft.hold(f"{leader}->{follower} (MsgHeartbeat or MsgApp entries = 0)", 1)

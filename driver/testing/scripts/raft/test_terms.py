@@ -81,7 +81,10 @@ def _ignores_leader(raft: TestRaft, node: str) -> bool:
 
 
 def test_leader_follows_later_leader(raft: TestRaft) -> None:
-    """A leader that receives an append of a later term adopts that term, and follows (3.3)."""
+    """A leader that receives an append of a later term adopts that term, and follows (3.3).
+
+    A leader that resigns as soon as it resumes from a pause is tested as a follower.
+    """
     old, new, third = raft.nodes
     with raft.paused(old):
         append = situations.commit_in_new_term(raft, new, third)

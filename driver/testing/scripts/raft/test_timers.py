@@ -105,7 +105,11 @@ def test_timeout_starts_election(raft: TestRaft) -> None:
 
 
 def test_timeouts_are_random(raft: TestRaft) -> None:
-    """Each node chooses its election timeouts at random, so that split votes do not repeat (3.4)."""
+    """Each node chooses its election timeouts at random, so that split votes do not repeat (3.4).
+
+    This shows that the timeouts differ, and not that they are well distributed. Long scheduling delays can make a fixed
+    timeout look random.
+    """
     series: dict[str, list[list[float]]] = {node: [] for node in raft.nodes}
     suspects = list(raft.nodes)
     for number in range(_MOST_SERIES):
