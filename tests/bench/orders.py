@@ -2,7 +2,7 @@
 
 First ``--minutes`` of schedules in which nothing is copied, on a version that they do not break, with as many clusters
 as processors. Then searches for etcd issue 20418, each with ``--clusters`` of them and as many seeds, and what is left
-of what they found (docs/results/benchmarks.md).
+of what they found.
 """
 
 from __future__ import annotations

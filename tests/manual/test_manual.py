@@ -15,7 +15,14 @@ from tests.support.manual_pages import FENCED, list_written_pages, split_first_t
 from tests.tools.pages import MADE
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *list_written_pages()]
+BESIDE_THE_MANUAL = (
+    "README.md",
+    "CONTRIBUTING.md",
+    "tests/README.md",
+    "tests/bench/README.md",
+    "tests/mutants/results.md",
+)
+PAGES = [*(ROOT / name for name in BESIDE_THE_MANUAL), *list_written_pages()]
 REFERENCE = [page for page in sorted((ROOT / "docs" / "reference").glob("*.md")) if page not in PAGES]
 TOPS = ("adapters", "docs", "driver", "examples", "monitor", "raftmon", "setup", "tests")
 

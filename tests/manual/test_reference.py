@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.driver.analysis.exports.tables import TABLES, LoadedRun
+from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS
 from raftmon.driver.cli.commands import command_module
 from tests.tools.reference.commands import WITH_OPTIONS
 from tests.tools.reference.markdown import format_docstring, format_table
@@ -22,10 +24,19 @@ def test_a_generated_page_matches_the_code(name: str) -> None:
     assert (FOLDER / name).read_text().splitlines() == generate_page(name).splitlines(), "run: make docs"
 
 
-def test_the_index_links_to_every_page() -> None:
-    index = (DOCS / "README.md").read_text()
-    pages = {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")} - {"README.md"}
-    assert {page for page in pages if f"]({page})" not in index} == set(), "add them to docs/README.md"
+def test_an_index_links_to_every_page() -> None:
+    indexes = (DOCS / "README.md", FOLDER / "README.md")
+    links = [(index, link) for index in indexes for link in re.findall(r"\]\(([^)#]+)", index.read_text())]
+    linked = {(index.parent / link).resolve() for index, link in links}
+    pages = {page.resolve() for page in DOCS.rglob("*.md") if page != indexes[0]}
+    assert pages - linked == set(), "add them to docs/README.md or docs/reference/README.md"
+
+
+def test_the_page_of_load_has_every_column_and_attribute() -> None:
+    page = (FOLDER / "python-load.md").read_text()
+    attributes = [name for name in vars(LoadedRun) if not name.startswith("_") and name != "rows"]
+    names = {*attributes, *CSV_COLUMNS, *(column for columns in TABLES.values() for column in columns)}
+    assert names - set(re.findall(r"`(\w+)`", page)) == set()
 
 
 def test_no_page_sends_its_reader_to_pydoc() -> None:

@@ -1,4 +1,4 @@
-"""Measures which commands catch the bugs of the seeded etcd (docs/results/mutants.md).
+"""Measures which commands catch the bugs of the seeded etcd (tests/mutants/results.md).
 
 Exit status: 0 if `raftmon test raft` named every bug, 1 if it did not or a control failed, 2 if the time ran out.
 With --real: 0 if `raftmon test all` caught every bug.

@@ -1,4 +1,4 @@
-"""Formats a complete measurement as the tables of docs/results/mutants.md."""
+"""Formats a complete measurement as the tables of tests/mutants/results.md."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """A pytest plugin that sorts tests by what they need, so that ``make check`` can leave out the expensive ones.
 
 A test without the marker ``servers`` gets a cache in which no server exists or can be installed. Its child processes
-inherit that cache. CONTRIBUTING.md lists the markers.
+inherit that cache. tests/README.md lists the markers.
 """
 
 import os

@@ -49,7 +49,7 @@ TESTS_OF = {
 }
 """The parts whose nearest tests are not just those in the mirrored folder of ``tests/``.
 
-``make mutations`` draws its faults from these parts, so a further row changes its figure in CONTRIBUTING.md.
+``make mutations`` draws its faults from these parts.
 """
 
 
