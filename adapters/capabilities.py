@@ -76,7 +76,10 @@ class OneNode(Protocol):
     """Capability of a client that looks for the leader: it can be pinned to one node, for ``raftmon test raft``."""
 
     def stay_at_node(self) -> None:
-        """Send all later requests to the client's own node only, without a probe, and follow no redirect."""
+        """Send all later requests to the client's own node only, without a probe, and follow no redirect.
+
+        A client that cannot promise this names the node that answered in its attribute ``served_by``.
+        """
 
 
 @runtime_checkable

@@ -28,7 +28,8 @@ class RaftTraits:
     ``refuses_silently``
         whether a node may refuse a vote, or a message of an earlier term, without a response
     ``commits_with_half``
-        whether half of an even number of voters commits an entry, as in Flexible Paxos; elections need a majority
+        whether half of an even number of voters commits an entry, as in Flexible Paxos; elections need a majority.
+        If you have your own codec in Python, also set this in its ``Variant``
     ``concurrent_writes``
         whether a leader appends a write while an earlier one is not committed
     ``blocks_store``

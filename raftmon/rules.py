@@ -1,4 +1,4 @@
-"""The interface for rules files: ``from raftmon.rules import drop, delay`` (docs/custom-rules.md)."""
+"""The interface for rules files: ``from raftmon.rules import drop, delay`` (docs/rules.md)."""
 
 from __future__ import annotations
 

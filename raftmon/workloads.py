@@ -1,4 +1,7 @@
-"""The interface for writing a workload: ``from raftmon.workloads import Call, WorkloadKind`` (docs/workloads.md)."""
+"""The interface for writing a workload: ``from raftmon.workloads import Call, WorkloadKind``.
+
+docs/reference/workloads.md says how to use it.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 Responses come in the order of the requests. If one of either is missing, it is unknown which belong together. Pairs are
 then kept back until the connection was idle several times and every response fitted its request.
+
+A key may have an expiry from before the capture. So a hash that vanishes after HSET counts as lost only if the capture
+shows a deletion or a flush before the HSET.
 """
 
 from __future__ import annotations

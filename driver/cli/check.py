@@ -101,7 +101,7 @@ def parser(options: CommandParser) -> None:
         "memory limit for reading the history (default: all free memory) and for each checker (default: 4000)",
         float,
     )
-    options.add("--closed", "for a capture: assume that it includes every client that writes (docs/captures.md)")
+    options.add("--closed", "for a capture: assume that it includes every client that writes (docs/histories.md)")
     options.add("--all-reads", "for a capture: also check reads that are documented as possibly stale")
     options.add(
         "--skew-ms MS",

@@ -33,7 +33,7 @@ def parser(options: CommandParser) -> None:
         nargs="*",
     )
     options.add("--interface NAME", "with --client-ports: only packets on this interface (default: all)")
-    options.add("--closed", "with --client-ports: no client elsewhere writes (docs/captures.md)")
+    options.add("--closed", "with --client-ports: no client elsewhere writes (docs/histories.md)")
     options.add("--tls-keys FILE", "with --client-ports: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
     options.add("--node NAME=ADDRESS[:PORT]", "a node of the cluster; repeat it for each node", many=True)
     options.add(

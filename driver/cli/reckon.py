@@ -1,5 +1,5 @@
 """Run a reckon (HAOC 2021) experiment with raftmon: same arguments, defaults and result file, plus raftmon's
-verdict. docs/reckon.md lists the differences.
+verdict. docs/reference/reckon.md lists the differences.
 
 raftmon reckon etcd simple leader-recovery --duration 30
 raftmon reckon etcd-pre-vote wan partial-partition --number-nodes 5 --rate 200
@@ -64,7 +64,7 @@ def parser(options: CommandParser) -> None:
     options.add("--failure_timeout --failure-timeout S", election, duration_in("s"), default=1)
     options.add("-d", "a prompt with the cluster up, instead of an experiment", dest="debug")
     for name in _IGNORED:
-        options.add(f"{name} X", "accepted and ignored: see docs/reckon.md")
+        options.add(f"{name} X", "accepted and ignored: see docs/reference/reckon.md")
     options.add("--threads N", "raftmon: threads per client host (default: as many as the rate needs)", int)
     options.add("--server SPEC", "raftmon: the server, as in raftmon run")
     options.add("--op-timeout S", "raftmon: how long a client waits", duration_in("s"), default=2)

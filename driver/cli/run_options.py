@@ -75,7 +75,7 @@ def add_run_options(options: CommandParser) -> None:
     options.add("--clients N", "total number of client threads", int, default=5)
     options.add("--client-hosts N", "hosts that the clients are spread over", int, default=1)
     options.add("--workload NAME", ", ".join(workload_names()), default="register")
-    options.add("--workload-option K=V", "the workload's options (docs/workloads.md)", many=True)
+    options.add("--workload-option K=V", "the workload's options (docs/reference/workloads.md)", many=True)
     options.add(
         "--client COMMAND",
         "your own program instead of clients and workload; repeat it for further hosts (docs/applications.md)",

@@ -1,6 +1,6 @@
 """Print every election, new leader, membership change, snapshot, fault and client outage, one per line. Lines marked
 wire come from decoded messages, status from what nodes reported. Seconds count from the clients' first operation; in a
-capture, from its first message (docs/reference/timeline.md).
+capture, from its first message (docs/messages.md).
 
 raftmon timeline
 raftmon timeline --logs --node n3

@@ -55,7 +55,7 @@ def list_log_rows(recording: Recording, view: TimelineView, note: Callable[[str]
             note(f"-v adds {counted(len(entries) - len(later), 'log line')} from before second 0")
         entries = later
     if not all(entry.moment.is_exact for entry in entries):
-        note(f"~ marks a log line whose time is not exact ({locate('docs/reference/timeline.md')})")
+        note(f"~ marks a log line whose time is not exact ({locate('docs/messages.md')})")
 
     names = read_member_names(recording.messages)
     rows = []

@@ -313,7 +313,15 @@ class Stage:
         return self.inner.topology.host(node).presented
 
     def native(self, node: str, timeout_s: float = 5.0) -> Any:
-        """Return a new official client of a node, which records no history. Raises CouldNotSetUp if there is none."""
+        """Return a new official client of a node, which records no history. Raises CouldNotSetUp if there is none.
+
+        - etcd: etcdctl with parsed output, as in ``ctl("member", "list")["members"]`` or ``ctl("txn", input="…")``
+        - nats: nats-py's client without ``await``
+        - Kafka: confluent-kafka's clients, from ``.admin()``, ``.producer()`` and ``.consumer(group)``
+        - ZooKeeper, Galera, Redis, RabbitMQ: a connected client of kazoo, PyMySQL, redis-py and py-amqp
+        - hashicorp-raft, pysyncobj: a client of raftmon's own server, as in ``.ask({"op": "status"})``
+        - your own system: what the adapter's method ``native`` returns
+        """
         adapter = self.inner.adapter
         if not isinstance(adapter, Native):
             raise CouldNotSetUp(

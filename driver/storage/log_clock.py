@@ -1,4 +1,8 @@
-"""Converts the times of day in a node's log to the run's clock, whatever its time zone and its clock faults were."""
+"""Converts the times of day in a node's log to the run's clock, whatever its time zone and its clock faults were.
+
+A time without a zone gets the zone that puts the file's lines into the run. A change of the machine's own clock during
+the run, such as the start of summer time, is not corrected.
+"""
 
 from __future__ import annotations
 

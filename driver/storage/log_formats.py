@@ -1,4 +1,7 @@
-"""Finds the time and the message in a line of a server's log. docs/reference/timeline.md lists the formats.
+"""Finds the time and the message in a line of a server's log.
+
+The time is a time of day with or without a date and a zone, or a field of a JSON line. At the start of a line, it can
+also be Unix time in s, ms, µs or ns, or the ms since the program's start, as in log4j.
 
 Only the time of day is read. A run knows its own date, so no order of day and month has to be guessed.
 """

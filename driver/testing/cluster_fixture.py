@@ -170,6 +170,8 @@ class TestCluster:
         That holds for any library, and for threads and processes that are started in the block. A connection, a gRPC
         channel and a client from ``client``, ``connect`` or ``recorded`` stay where they were created. On a node,
         the thread reaches what that node serves on 127.0.0.1.
+
+        gRPC connects through a proxy in the test's process, so TCP options such as ``TCP_USER_TIMEOUT`` have no effect.
         """
         host = resolve_host(self, "cluster.on", host, clients=True)
         self.activity.note_program()

@@ -76,7 +76,7 @@ def check_fail_over(workload: Workload) -> None:
         raise InputError(
             f"the clients of the workload {workload.name} cannot fail over, because their calls may depend on one "
             "connection: let them stay on their nodes, or choose a workload such as register "
-            f"({locate('docs/workloads.md')})"
+            f"({locate('docs/reference/workloads.md')})"
         )
 
 
@@ -254,7 +254,7 @@ def _declare_user_class(_name: str, workload_class: Any) -> WorkloadKind:
 
 
 _VERBS = ("parameters", "slot", "perform")
-_KINDS = kinds_of(WorkloadKind, "raftmon.workloads", "docs/workloads.md", _VERBS, _declare_user_class)
+_KINDS = kinds_of(WorkloadKind, "raftmon.workloads", "docs/reference/workloads.md", _VERBS, _declare_user_class)
 
 
 def workload_names() -> list[str]:

@@ -9,7 +9,7 @@ A rule's ``packet(view)`` returns one of these actions, a scapy packet, a list o
             return drop()
 
 ``message(view)`` returns accept, drop, delay, duplicate, hold, rewrite, release, replay, forge, kill or pause, a list
-of them, or None. docs/custom-rules.md is the guide.
+of them, or None. docs/rules.md is the guide.
 """
 
 from __future__ import annotations

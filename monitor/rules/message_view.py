@@ -72,7 +72,7 @@ def with_text_bytes(operation: LoggedOperation) -> LoggedOperation:
 
 @dataclass(slots=True, unsafe_hash=True)
 class MessageView:
-    """A Raft message as it passes. docs/custom-rules.md explains each field.
+    """A Raft message as it passes. docs/rules.md explains each field.
 
     An assignment such as ``view.commit = 0`` rewrites the message.
 

@@ -41,6 +41,12 @@ def replay(
     be the Path of a run, a messages.sqlite or a capture. Its packets are evaluated only if a rule acts on packets, and
     its times count from its start.
 
+    A line has an optional time and a link. For a packet, it goes on with ``tcp``, ``udp`` or ``icmp``, ports, flags,
+    and ``"payload"`` or ``bytes 100``. For a message, it goes on with the kind, numbers such as ``index 7``,
+    ``reject``, ``context "…"``, ``group "…"``, ``put "key" "value"`` and ``op lease_revoke``. Repeat a line to imitate
+    a retransmission. A packet's result has ``dropped``, ``delays_ms``, ``data`` and ``verdict``, and a message's has
+    ``dropped``, ``released`` and ``actions``.
+
     Exceptions in user code are raised as UserCodeError unless ``strict`` is false. Raises InputError for invalid rules,
     and if all rules act on messages and only packets are given, or the reverse.
     """

@@ -48,11 +48,3 @@ def test_patroni_fails_over(tmp_path):
 
     assert done.returncode == 0, done.stdout + done.stderr
     assert "1 passed" in done.stdout
-
-
-def test_the_guide_shows_the_test_of_patroni():
-    guide = (EXAMPLES.parents[1] / "docs" / "applications.md").read_text()
-    shown = guide.partition("## Example: Patroni")[2].split("```")[1].splitlines()[1:]
-    source = (EXAMPLES / "test_patroni.py").read_text()
-    assert shown
-    assert [line for line in shown if line != "..." and line not in source] == []

@@ -12,7 +12,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 CONTINUED = ("first-test", "raft-tests")
 """Pages whose blocks form one file."""
-GUIDES = (*CONTINUED, "testing", "feature-tests", "messages", "report", "step", "custom-rules", "rules")
+GUIDES = (*CONTINUED, "testing", "messages", "report", "step", "rules")
 MISTAKES = """
 from raftmon.rules import MessageView, delay
 from raftmon.testing import TestCluster, eventually

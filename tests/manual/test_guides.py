@@ -22,10 +22,7 @@ from tests.tools.samples import read_saved_files
 ROOT = DOCS.parent
 GUIDES = {
     "README": (ROOT / "README.md").read_text().partition("## The three jobs")[2].partition("\n## Systems")[0],
-    **{
-        name: (DOCS / f"{name}.md").read_text()
-        for name in ("tutorial", "testing", "raft-tests", "messages", "custom-rules", "rules")
-    },
+    **{name: (DOCS / f"{name}.md").read_text() for name in ("tutorial", "testing", "raft-tests", "messages", "rules")},
 }
 GUIDES["messages"] += read_section("reference/causes.md", "Why is this member behind?")  # it needs that guide's run
 GUIDES["first-test"] = split_first_test()[1]  # tests/examples/test_register.py follows the steps before that
@@ -82,15 +79,13 @@ EXPECTATIONS = {
         Expectation("tcpdump", replaced_by="cp store/latest/packets.pcapng peers.pcap"),
         Expectation("explain peers.pcap", "cause: .* next: .* examined: .* of n1, n2 and n3"),
     ],
-    "custom-rules": [
+    "rules": [
         Expectation("by_size.py", r"by_size: was called for \S+ packets, acted on [1-9]"),
+        Expectation("ctl add", replaced_by="true"),  # test_manual_commands.py has a live run for it
         Expectation("drop_k1.py", r"drop_k1: was called for \S+ messages, acted on [1-9]"),
         Expectation("key = k1 or reject", r"\[drop MsgApp term \d+ index \d+\], lost"),
         Expectation("kill_once.py", "n1 killed by rule kill_once"),
         Expectation("messages --rules", "rule drop_k1 would act on [1-9]"),
-    ],
-    "rules": [
-        Expectation("ctl add", replaced_by="true"),  # test_manual_commands.py has a live run for it
     ],
 }
 """By guide, in the order of its commands. Any other command must end with status 0."""
@@ -169,11 +164,12 @@ def test_the_tests_on_the_page_pass(guide, tmp_path):
 
 def list_rules() -> list:
     """Return the guides' rules that no command uses: lines, JSON objects, and the text of Python files."""
-    lines = "".join(list_blocks(GUIDES["rules"], "rules")).splitlines()
+    pages = GUIDES["rules"] + (DOCS / "reference" / "rules.md").read_text()
+    lines = list(dict.fromkeys("".join(list_blocks(pages, "rules")).splitlines()))
     lines += re.findall(r"`--rule '(.+?)'`", "".join(GUIDES.values()))
     (json_lines,) = list_blocks(read_section("reference/formats.md", "Rules as JSON"), "json")
     objects = map(json.loads, json_lines.splitlines())
-    blocks = list_blocks(GUIDES["custom-rules"], "python")
+    blocks = list_blocks(GUIDES["rules"], "python")
     files = [block for block in blocks if "def packet" in block and "def message" not in block]
     return [
         *(pytest.param(line, id=re.sub(r"\W+", "-", line)) for line in lines),

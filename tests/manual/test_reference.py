@@ -105,6 +105,6 @@ def test_a_cell_cannot_break_its_row() -> None:
 
 
 def test_every_example_of_a_rule_is_listed() -> None:
-    page = (DOCS / "custom-rules.md").read_text()
+    page = (DOCS / "rules.md").read_text()
     examples = (Path(__file__).parents[2] / "examples" / "rules").glob("*.py")
     assert [example.name for example in examples if example.name not in page] == []

@@ -1,1 +1,1 @@
-"""The tests of the scripts ``requests``, ``operations`` and ``regressions`` (docs/feature-tests.md)."""
+"""The tests of the scripts ``requests``, ``operations`` and ``regressions`` (docs/testing.md)."""

@@ -63,7 +63,7 @@ class ClientWatch:
         try:
             self._socket = PacketSocket(interface, ports)
         except PermissionError as error:
-            raise InputError("--clients copies packets, which needs root or CAP_NET_RAW: run it with sudo") from error
+            raise InputError("--client-ports needs root or CAP_NET_RAW to copy packets: run it with sudo") from error
         except OSError as error:
             raise InputError(f"packets of --interface {interface} cannot be copied: {error.strerror}") from error
 

@@ -1,4 +1,4 @@
-"""reckon's experiments in raftmon's terms. docs/reckon.md has the sources."""
+"""reckon's experiments in raftmon's terms. docs/reference/reckon.md has the sources."""
 
 from __future__ import annotations
 

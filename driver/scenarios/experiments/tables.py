@@ -91,7 +91,7 @@ def list_axes(rows: Sequence[ExperimentResult]) -> tuple[list[str], list[str]]:
 
 
 def markdown(rows: Sequence[ExperimentResult], machine: str, picture: str | None = None) -> str:
-    """Return the table for docs/scenarios.md, with median outages and terms. The CSV file has everything else."""
+    """Return the table in Markdown, with median outages and terms. The CSV file has everything else."""
     cells = by_cell(rows)
     scenarios, systems = list_axes(rows)
     most_runs = max(map(len, cells.values()), default=1)

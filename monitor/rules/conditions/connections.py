@@ -83,6 +83,9 @@ class ConnectionTable:
         return entry[0] if entry is not None else None
 
     def age_ns(self, view: PacketView) -> int | None:
-        """Return the time since the connection was opened. None for packets without ports."""
+        """Return the time since the connection was opened. None for packets without ports.
+
+        Without its SYN, that counts from the monitor's start, and for UDP from the first packet that was observed.
+        """
         entry = self.observe(view)
         return view.now_ns - entry[1] if entry is not None else None

@@ -167,7 +167,7 @@ T_co = TypeVar("T_co", covariant=True)
 class RuleWord(Generic[T_co]):
     """An action or a condition, or several that differ only in the keyword.
 
-    - ``form``: the keywords with their parameters, as in help texts and docs/rules.md
+    - ``form``: the keywords with their parameters, as in help texts and docs/reference/rules.md
     - ``help``: what it does, as a sentence without a subject ("takes it away"), or which packets it matches
     - ``parse(cursor, word)``: returns the action or condition. The cursor is after ``word``. Raises InputError
     - ``writes``: for each class that ``parse`` returns, a function that formats an instance as text

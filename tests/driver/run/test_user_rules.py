@@ -12,6 +12,7 @@ import pytest
 
 from raftmon.driver.storage.recording import Recording
 from tests.support.command_line import raftmon
+from tests.support.manual_pages import list_commands, read_section
 
 pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
 
@@ -94,8 +95,7 @@ def read_results(store):
 
 @pytest.mark.extended
 def test_the_first_example_of_the_manual_ends_with_a_verdict(tmp_path):
-    manual = (Path(__file__).parents[3] / "docs" / "rules.md").read_text()
-    command = shlex.split(manual.partition("```sh\n")[2].splitlines()[0])
+    command = shlex.split(list_commands(read_section("rules.md", "Rules in one line"))[0])
     assert command[:2] == ["raftmon", "run"]
     done = start_under(tmp_path, *command[command.index("--rule") :])
     assert done.returncode in (0, 2), done.stdout + done.stderr  # the rule may keep a leader n1 from committing

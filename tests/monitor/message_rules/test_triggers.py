@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 import pytest
 
@@ -20,6 +19,7 @@ from raftmon.monitor.message_rules.triggers import (
 from raftmon.monitor.raft.message import MessageHead
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
+from tests.support.manual_pages import read_section
 
 NAMES = ("n1", "n2", "n3")
 MS = 1_000_000
@@ -197,7 +197,7 @@ def test_logs_and_terms_are_compared_within_one_group() -> None:
 
 
 def test_the_table_in_the_docs_has_every_trigger_and_no_other() -> None:
-    text = (Path(__file__).parents[3] / "docs" / "rules.md").read_text().split("## Triggers\n")[1].split("\n## ")[0]
+    text = read_section("reference/rules.md", "Triggers")
     table = re.findall(r"^\| `([^`]+)` \| (.+) \|$", text, re.MULTILINE)
     assert table == [(row.form, row.help) for row in TRIGGERS]
     assert all(row.form in triggers_help() and row.help in triggers_help() for row in TRIGGERS)

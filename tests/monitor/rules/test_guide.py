@@ -20,8 +20,8 @@ from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAG
 from raftmon.monitor.rules.replay import replay
 from tests.support.manual_pages import DOCS, list_blocks, read_section
 
-GUIDE = (DOCS / "rules.md").read_text()
-PYTHON_GUIDE = (DOCS / "custom-rules.md").read_text()
+GUIDE = (DOCS / "reference" / "rules.md").read_text()
+PYTHON_GUIDE = (DOCS / "rules.md").read_text()
 FILTERS = (DOCS / "reference" / "filters.md").read_text()
 NAMES = ("n1", "n2", "n3")
 BIG, SMALL = "n1->n2 tcp 40000->2380 bytes 1400", "n1->n2 tcp 40000->2380 bytes 10"
@@ -47,7 +47,7 @@ def test_python_is_a_rules_file_that_does_what_is_said(number: int, tmp_path: Pa
     outcomes = replay(path, [BIG, SMALL, "n2->n1"])
     gone = [index for index, outcome in enumerate(outcomes) if outcome.dropped]
     delayed = [outcome.delays_ms[-1] for outcome in outcomes if outcome.delays_ms]
-    expected = [([], 14.4), ([], 0.0), ([], 30.0)]
+    expected = [([], 14.4), ([], 0.0)]
     assert (gone, max(delayed)) == expected[number]
 
 
@@ -79,7 +79,7 @@ def shown_words(cells: list[str]) -> set[str]:
 
 
 def first_column(heading: str) -> list[str]:
-    section = GUIDE.split(f"### {heading}\n")[1].split("\n### ")[0]
+    section = read_section("reference/rules.md", heading)
     return re.findall(r"^\| ([^|]+) \|", section, re.MULTILINE)
 
 

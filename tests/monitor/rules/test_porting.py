@@ -99,7 +99,7 @@ def test_each_port_gives_the_receiver_what_its_author_meant(tmp_path):
 @pytest.mark.net
 def test_the_receiver_gets_all_packets_of_a_list_in_order(tmp_path):
     slicer = tmp_path / "slicer.py"
-    (block,) = (each for each in list_blocks(read_section("custom-rules.md", "Packets"), "python") if "second" in each)
+    (block,) = (each for each in list_blocks(read_section("rules.md", "Packets"), "python") if "second" in each)
     slicer.write_text(block)
     words = "return [view.scapy() / word for word in (b'1', b'22', b'333')]"
     files = [

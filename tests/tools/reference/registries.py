@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from pathlib import Path
 
 from raftmon.driver.checkers.registry import CHECKERS
 from raftmon.driver.cli.listing import fold_faults, list_fault_needs, summarize_fault
@@ -15,6 +16,7 @@ from tests.tools.reference.markdown import format_code, format_names, format_pro
 _REST_IS_GENERATED = "<!-- `make docs` writes the rest. -->"
 _MIN_FAULTS = 3
 """An option is explained above the table if this many faults share it."""
+_WORKLOAD_NOTES = Path(__file__).with_name("workload_notes.md")
 _CHECKED = {
     "register": "the registers are linearizable",
     "uniform": "the registers are linearizable",
@@ -104,10 +106,14 @@ def describe_workloads() -> Iterator[str]:
     """Yield the paragraphs of the page on workloads."""
     yield "# All workloads"
     yield format_code("raftmon run --workload bank --workload-option accounts=20", "sh")
-    yield "[The guide](../workloads.md) has notes on some of them. `raftmon list workloads` lists them too."
+    yield (
+        "A workload defines the operations that the clients send, and ends with final reads of all keys that it used. "
+        "[The table of systems](systems.md) shows where each works. `raftmon list workloads` lists them too."
+    )
 
     rows = []
     for name, kind in WORKLOADS.items():
         options = [f"`{key}={parameter.default}`: {kind.options[key]}" for key, parameter in kind.parameters().items()]
         rows.append((f"`{name}`", kind.summary, _CHECKED[name], "\n".join(options)))
     yield format_table(("workload", "what clients do", "what is checked", "options and their defaults"), rows)
+    yield _WORKLOAD_NOTES.read_text().strip()

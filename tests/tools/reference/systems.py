@@ -31,7 +31,7 @@ _API_FAULTS = {
 _COLUMNS = (
     "`--system`",
     "[messages are decoded](raft.md#codecs)",
-    "[message rules](../rules.md#message-actions)",
+    "[message rules](rules.md#message-actions)",
     "[workloads](workloads.md)",
     "[faults through its API](../faults.md#operations-of-the-api)",
     "[search of the API](../search.md#programs)",
@@ -48,7 +48,7 @@ def describe_systems() -> Iterator[str]:
     yield (
         "Packet rules, partitions, and link, process, disk and clock faults work with every adapter. The table shows "
         "the features that depend on the adapter, with default options. [Step](../step.md#systems) and "
-        "[captures](../captures.md) list the systems that they support. You can also "
+        "[captures](../histories.md#a-capture-of-clients) list the systems that they support. You can also "
         "[test your own server](../your-server.md)."
     )
     rows = [_list_features(name, adapter) for name, adapter in adapters.items() if hooks(adapter).nodes_needed]

@@ -1,7 +1,8 @@
 """The oracle of progress: a connected majority gets a leader, and each of its nodes catches up.
 
 It counts only while no fault or rule is active, except that a minority may be dead, paused or cut off.
-docs/raft-tests.md says what it misses.
+It relies on the adapter's ``election_timeout_s``. It misses a bug that costs only one or two rounds, and a cluster that
+keeps changing its leader but commits in each term. A follower that hangs in a snapshot leaves the result unknown.
 
 The bounds, by ``StallCause``:
 
