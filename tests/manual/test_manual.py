@@ -53,7 +53,7 @@ def anchors(page: Path) -> set[str]:
     return {*counts, *repeated}
 
 
-@pytest.mark.parametrize("page", [*PAGES, *REFERENCE], ids=page_id)
+@pytest.mark.parametrize("page", [*PAGES, *REFERENCE, ROOT / "CHANGELOG.md"], ids=page_id)
 def test_every_link_leads_somewhere(page: Path) -> None:
     broken = []
     for link in re.findall(r"\]\(([^)\s]+)\)", without_code(page.read_text())):
