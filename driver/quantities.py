@@ -8,10 +8,13 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.durations import parse_duration
 from raftmon.setup.util.numeric_order import sort_numerically
-from raftmon.setup.util.toml_files import parse_toml
 from raftmon.setup.util.user_text import read_user_text
+
+with deferred_imports():
+    from raftmon.setup.util.toml_files import parse_toml
 
 _NUMBER = re.compile(r"(?P<number>\d+(?:\.\d+)?)\s*(?P<unit>[A-Za-z%]*)")
 _RATES_KBIT = {"kbit": 1.0, "Mbit": 1000.0, "Gbit": 1_000_000.0}

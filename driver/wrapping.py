@@ -13,9 +13,11 @@ import threading
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, TextIO
 
-from rich.cells import cell_len
-
 from raftmon.driver.escaping import neutral
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    from rich.cells import cell_len
 
 ERASE_ROW = "\r\x1b[K"
 has_progress_row = threading.Event()

@@ -17,6 +17,11 @@ from msgspec import UNSET, Struct, UnsetType
 from raftmon.setup.util.records import convert_intact_parts
 
 COUNTERS_FILE = "monitor.json"
+RESIZED_ADVICE = (
+    "changed the length of TCP segments, which damages their stream: keep the length, or return rewrite(key=...) or "
+    "rewrite(value=...) from message(view)"
+)
+"""What to tell the author of a rule whose counter ``resized`` is not 0."""
 
 
 class RuleOwner(StrEnum):

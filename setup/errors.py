@@ -46,6 +46,10 @@ class NotFormed(RaftmonError):
     exit_status = EXIT_UNKNOWN
 
 
+class FileMistake(NotFormed):
+    """The system's file does not fit the server's responses. Nothing can be tested, so the verdict is *unknown*."""
+
+
 def is_full(error: BaseException) -> bool:
     """Whether the operating system or SQLite reports that the disk is full, or the user's quota used up."""
     of_sqlite = error.args == ("database or disk is full",)  # the errors of our compiled connection have no code

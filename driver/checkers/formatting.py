@@ -10,8 +10,11 @@ from typing import Any
 from raftmon.driver.histories.functions import SWAPPING
 from raftmon.driver.histories.history import is_pair
 from raftmon.driver.histories.operation import Operation, was_there
-from raftmon.driver.histories.text_timeline import bars
-from raftmon.setup.util.shell_commands import format_command
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    from raftmon.driver.histories.text_timeline import bars
+    from raftmon.setup.util.shell_commands import format_command
 
 STEP_LIMIT_NS = 1000
 """If an operation takes less than this, the times are numbers of steps, because no client is so fast."""

@@ -20,11 +20,14 @@ import numpy as np
 from raftmon.driver.checkers.base import BY_GRAVITY, Checker, Result, Valid
 from raftmon.driver.checkers.formatting import initial_option, value_text
 from raftmon.driver.checkers.register import parts_of
-from raftmon.driver.checkers.wire.checker import written_value
 from raftmon.driver.checkers.zones.observations import CAS, DELETE, FUNCTIONS, READ, WRITE, Observations, observe
 from raftmon.driver.histories.functions import AND_GET, READS
 from raftmon.driver.histories.history import NEVER, OUTCOME_FAIL, Columns, History, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    from raftmon.driver.checkers.wire.checker import written_value
 
 _USUAL_DEFAULTS = frozenset(map(freeze, (0, 0.0, False, "", "0", [], {})))
 _MOST_TRIED = 3

@@ -11,11 +11,14 @@ from itertools import islice
 from pathlib import Path
 
 from raftmon.driver.quantities import enumerated
-from raftmon.monitor.packets.capture_reader import read_capture
-from raftmon.monitor.packets.tcp_table import read_segment
-from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.numeric_order import sort_numerically
+
+with deferred_imports():
+    from raftmon.monitor.packets.capture_reader import read_capture
+    from raftmon.monitor.packets.tcp_table import read_segment
+    from raftmon.monitor.raft.treatment import parse_treatment
 
 APART_ADVICE = (
     "make sure that each node knows the others' names and addresses (raftmon run --shell, then the nodes' logs); if "

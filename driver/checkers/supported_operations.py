@@ -25,10 +25,13 @@ from raftmon.driver.checkers.base import BY_GRAVITY, ONLY_IF, UNDERSTOOD, Checke
 from raftmon.driver.checkers.coverage import Extent, extent_of, with_extent
 from raftmon.driver.checkers.formatting import value_text
 from raftmon.driver.checkers.initial_values import check_with_initial_values
-from raftmon.driver.checkers.interpretations import other_interpretations
 from raftmon.driver.checkers.registry import CheckerKind
 from raftmon.driver.checkers.runner import Limited
 from raftmon.driver.histories.history import History, is_pair
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    from raftmon.driver.checkers.interpretations import other_interpretations
 
 _LEAST_TRIAL_S = 2.0
 _SIMPLE_CHECKERS = frozenset(("fifo-queue", "unordered-queue", "lock", "set-full"))

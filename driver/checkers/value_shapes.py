@@ -18,11 +18,14 @@ from typing import Any
 
 import numpy as np
 
-from raftmon.driver.checkers.stores_agree import is_store
 from raftmon.driver.checkers.zones.observations import CAS, FUNCTIONS, READ, WRITE
 from raftmon.driver.histories.functions import AND_GET, READS, SWAPPING
 from raftmon.driver.histories.history import History, freeze, is_number, is_pair
 from raftmon.driver.histories.operation import Operation
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    from raftmon.driver.checkers.stores_agree import is_store
 
 
 def _pair_of(value: Any) -> list[Any] | None:

@@ -24,11 +24,7 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
-from raftmon.driver.analysis.results.conclusions import list_conclusions
-from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
-from raftmon.driver.analysis.results.verdict_lines import format_conclusions
 from raftmon.driver.analysis.verdict.history_check import CheckConfig, check_history, check_run_problems, conclude_again
-from raftmon.driver.analysis.verdict.judge import judge
 from raftmon.driver.checkers.advice import what_to_do
 from raftmon.driver.checkers.base import Checker, Result, Valid, combine
 from raftmon.driver.checkers.linearizability.models import MODELS
@@ -43,17 +39,27 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.field_overrides import BESIDE
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
 from raftmon.driver.storage.output_kinds import PAGE, refuse_source
-from raftmon.driver.storage.private_data import has_private_history
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results_writer import format_results
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
-from raftmon.driver.storage.system_title import format_system_title
 from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.notices import notify_once
-from raftmon.setup.util.shell_commands import format_command
 from raftmon.setup.util.user_text import read_user_text
+
+with deferred_imports():
+    from raftmon.driver.analysis.captures.verdict import check_captures
+    from raftmon.driver.analysis.report.linearization import write_page
+    from raftmon.driver.analysis.results.conclusions import list_conclusions
+    from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
+    from raftmon.driver.analysis.results.verdict_lines import format_conclusions
+    from raftmon.driver.analysis.verdict.judge import judge
+    from raftmon.driver.run.finish import conclude_later
+    from raftmon.driver.storage.private_data import has_private_history
+    from raftmon.driver.storage.system_title import format_system_title
+    from raftmon.setup.util.shell_commands import format_command
 
 _SHOWN_PROBLEMS = 20
 
@@ -202,8 +208,6 @@ def _finish_judging(folder: RunFolder, arguments: argparse.Namespace) -> None:
     """Give a run its verdict and its report, if it ended before it had them."""
     if not folder.awaits_verdict or folder.is_held or folder.outward_link is not None:
         return
-    from raftmon.driver.run.finish import conclude_later
-
     try:
         with progress("finishing the run's judging"):
             conclude_later(folder, trusted=arguments.trust)
@@ -233,10 +237,6 @@ def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: 
     """Check the clients' operations in packet captures, print the verdict, and return the exit status."""
     if arguments.read is not None:
         raise InputError(f"--read names the fields of a history, and {name} is a capture: leave it out")
-    from raftmon.driver.analysis.captures.verdict import (
-        check_captures,  # most files are histories, which need none of it
-    )
-
     for path in paths:
         if not is_capture(path):
             raise InputError(f"{path} is not a capture (pcap or pcapng): check several other files one by one")
@@ -292,10 +292,6 @@ def _report(
     history = recording.history
     if arguments.html is not None:
         refuse_source(arguments.html, history.meta.source)
-        from raftmon.driver.analysis.report.linearization import (
-            write_page,  # with what it draws, only where it is asked for
-        )
-
         write_page(history, results, arguments.html, is_private=is_private and not arguments.private_data)
 
     if not arguments.json:
@@ -396,7 +392,7 @@ def _print_history_summary(name: str, recording: Recording) -> None:
     print(f"{name}: {len(history):,} operations of {processes:,} processes, read as {history.meta.format}")
     if recording.has_folder and (system := format_system_title(recording.config)):
         print(f"system: {system}")
-    for sentence in describe_interventions(recording.counters):
+    for sentence in describe_interventions(recording.counters) if recording.has_folder else ():
         print(sentence)
     if history.meta.read_as:
         print(f"read as: {history.meta.read_as}")

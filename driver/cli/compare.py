@@ -21,49 +21,43 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from rich.table import Table
-
-from raftmon.adapters.registry import system_kind
 from raftmon.driver.cli.arguments import CommandParser, command, duration_in
-from raftmon.driver.cli.console import machine, print_json, say, show
-from raftmon.driver.cli.ignored_options import warn_of_ignored
-from raftmon.driver.cli.run_options import check_cells, check_matrix, make_run_parser
-from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import parts_of
-from raftmon.driver.run.faults.schedule import join_faults
-from raftmon.driver.scenarios.experiments.campaign import (
-    CampaignConfig,
-    run_campaign,
-)
-from raftmon.driver.scenarios.experiments.outage_figure import draw_outages
-from raftmon.driver.scenarios.experiments.published import (
-    EXPERIMENTS,
-    ExperimentResult,
-    contender,
-    experiment,
-)
 from raftmon.driver.scenarios.experiments.ranking import FAILOVER, METHOD, OUTAGE, Measure, Sample, rank_systems
-from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, list_compared_options
-from raftmon.driver.scenarios.experiments.settings import describe_shared_settings, find_why_no_failovers
-from raftmon.driver.scenarios.experiments.side_by_side import (
-    ComparedRun,
-    Comparison,
-    draw_comparison,
-    locate_comparison,
-    observe_systems,
-)
-from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, list_axes, markdown, spread
 from raftmon.driver.storage.output_kinds import COMPARISON_TABLE, FIGURE
 from raftmon.driver.storage.run_folder import PLOTS, check_store
-from raftmon.driver.trials.matrix import Matrix, asked_system
-from raftmon.driver.trials.sweep import began_with_fail_over
-from raftmon.driver.trials.tables import csv_text, exit_status
-from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.driver.wrapping import print_wrapped
 from raftmon.setup.errors import EXIT_UNKNOWN, InputError
 from raftmon.setup.util.atomic_write import write_whole
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.user_text import read_user_text
+
+with deferred_imports():
+    from rich.table import Table
+
+    from raftmon.adapters.registry import system_kind
+    from raftmon.driver.cli.console import machine, print_json, say, show
+    from raftmon.driver.cli.ignored_options import warn_of_ignored
+    from raftmon.driver.cli.run_options import check_cells, check_matrix, make_run_parser
+    from raftmon.driver.histories.outages import qualify
+    from raftmon.driver.run.faults.schedule import join_faults
+    from raftmon.driver.scenarios.experiments import published, reckon
+    from raftmon.driver.scenarios.experiments.campaign import CampaignConfig, run_campaign
+    from raftmon.driver.scenarios.experiments.outage_figure import draw_outages
+    from raftmon.driver.scenarios.experiments.settings import describe_shared_settings, find_why_no_failovers
+    from raftmon.driver.scenarios.experiments.side_by_side import (
+        ComparedRun,
+        Comparison,
+        draw_comparison,
+        locate_comparison,
+        observe_systems,
+    )
+    from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, list_axes, markdown, spread
+    from raftmon.driver.trials.matrix import Matrix, asked_system
+    from raftmon.driver.trials.sweep import began_with_fail_over
+    from raftmon.driver.trials.tables import csv_text, exit_status
+    from raftmon.driver.trials.trial_pool import TrialPool
 
 DEFAULT_SYSTEMS = "etcd@3.4.23,etcd@3.5.30,nats@2.9.10,pysyncobj@0.3.17,zookeeper,ovsdb,dqlite,hashicorp-raft"
 _LEGEND = (
@@ -81,8 +75,8 @@ def compare_scenarios(arguments: argparse.Namespace) -> int:
     rounds is played.
     """
     names = _split_names(arguments.scenarios)
-    scenarios = list(EXPERIMENTS) if names == ["all"] else list(map(experiment, names))
-    systems = list(map(contender, _split_names(arguments.systems)))
+    scenarios = list(published.EXPERIMENTS) if names == ["all"] else list(map(published.experiment, names))
+    systems = list(map(published.contender, _split_names(arguments.systems)))
     if not scenarios:
         raise InputError("--scenarios is empty (raftmon compare --list has them)")
     if not systems or arguments.repeat < 0 or arguments.jobs < 1:
@@ -140,7 +134,7 @@ def _write_page(arguments: argparse.Namespace, tables: str) -> None:
         write_whole(path, text)
 
 
-def _make_experiment_table(results: Sequence[ExperimentResult]) -> Table:
+def _make_experiment_table(results: Sequence[published.ExperimentResult]) -> Table:
     """Return a table of outages and terms, with a row per experiment and system."""
     columns = {
         "whole_outage_ms": "longest\noutage (s)",
@@ -236,8 +230,8 @@ def _print_experiments() -> None:
     table = Table(box=None, pad_edge=False, header_style="dim")
     for name in ("scenario", "nodes", "what is cut", "published in"):
         table.add_column(name, overflow="fold", no_wrap=name == "scenario")
-    for published in EXPERIMENTS:
-        table.add_row(published.name, str(published.nodes), published.title, published.source)
+    for each in published.EXPERIMENTS:
+        table.add_row(each.name, str(each.nodes), each.title, each.source)
     show(table)
 
 
@@ -266,9 +260,9 @@ def _plan_comparison(arguments: argparse.Namespace) -> Comparison:
     left_out = set(run_arguments.given_options)
     if fault and "intermittent" not in fault and "random" not in fault:
         left_out.add("--mtbf")  # it would have no effect, and cause a warning
-    matrix = matrix.change(workloads=("uniform",), options=(*list_compared_options(left_out), *options))
+    matrix = matrix.change(workloads=("uniform",), options=(*reckon.list_compared_options(left_out), *options))
     if not fault:
-        matrix = matrix.change(faults=tuple(FAILURES[name] for name in COMPARED))
+        matrix = matrix.change(faults=tuple(reckon.FAILURES[name] for name in reckon.COMPARED))
     has_reckons_clients = left_out.isdisjoint(("--workload", "--client", "--pin", "--fail-over"))
     return Comparison(matrix, fault, has_reckons_timers=True, has_reckons_clients=has_reckons_clients)
 
@@ -324,7 +318,7 @@ def _print_comparison(runs: Sequence[ComparedRun], measure: Measure) -> None:
         table = _make_table(columns)
         for system, runs_of_system in by_system.items():
             table.add_row(*_format_runs(system, runs_of_system, measure))
-        print_wrapped(COMPARED.get(name, name))
+        print_wrapped(reckon.COMPARED.get(name, name))
         show(table, 120)
 
         samples = {system: _make_sample(runs_of_system, measure) for system, runs_of_system in by_system.items()}

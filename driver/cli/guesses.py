@@ -9,9 +9,12 @@ import re
 from collections.abc import Collection, Sequence
 
 from raftmon.setup.errors import suggestion
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.secret_variables import PASSWORD_VARIABLE
-from raftmon.setup.util.shell_commands import format_command
+
+with deferred_imports():
+    from raftmon.setup.util.shell_commands import format_command
 
 _RULES_FILE = re.compile(r"\.py( ?@[\w.]*)?$", re.IGNORECASE)  # with or without a window
 

@@ -44,6 +44,12 @@ from raftmon.driver.cli.standard_input import is_stream
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.where import FIELDS, parse_where
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    from raftmon.driver.analysis.account.statistics import add_account
+    from raftmon.driver.cli.console import print_json
+    from raftmon.driver.cli.message_statistics import print_statistics
 
 _DIAGRAM_MESSAGES = 200  # more are not readable, and come near the size of text that Mermaid accepts
 
@@ -178,10 +184,6 @@ def _check_options(arguments: argparse.Namespace) -> None:
 
 def _print_statistics(recording: Recording, arguments: argparse.Namespace) -> None:
     # A list of messages does not wait for the import of rich and of the rules of Raft.
-    from raftmon.driver.analysis.account.statistics import add_account  # a list of messages needs no account
-    from raftmon.driver.cli.console import print_json
-    from raftmon.driver.cli.message_statistics import print_statistics
-
     results = compute_statistics(recording)
     add_account(results, recording)
     if arguments.format == "json":

@@ -33,20 +33,29 @@ from raftmon.driver.storage.clock import (
 )
 from raftmon.driver.storage.config import Config, StoredSettings
 from raftmon.driver.storage.fault_record import FaultRecord
-from raftmon.driver.storage.monitor_config import read_monitor_config
 from raftmon.driver.storage.older_runs.config import upgrade_config
-from raftmon.driver.storage.older_runs.counters import upgrade_counters
-from raftmon.driver.storage.older_runs.events import add_clock_shifts, upgrade_event
 from raftmon.driver.storage.older_runs.results import upgrade_facts, upgrade_results
 from raftmon.driver.storage.results import Results, RunFacts
 from raftmon.driver.storage.run_folder import CONFIG, FACTS, FACTS_FORMAT, RESULTS, RunFolder
 from raftmon.monitor.config import MonitorConfig, names_by_address
 from raftmon.monitor.stored_counters import COUNTERS_FILE, Counters, parse_counters
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.events import convert_event
 from raftmon.setup.util.format_versions import RUN_FORMAT, check_format
 from raftmon.setup.util.records import convert_intact_parts, read_intact_lines, warn_of_damage
 from raftmon.setup.util.run_log import RunLog
+
+with deferred_imports():
+    from raftmon.driver.histories.readers.formats import read_history
+    from raftmon.driver.storage.faults import group_acts, list_acts, list_logged_faults
+    from raftmon.driver.storage.monitor_config import read_monitor_config
+    from raftmon.driver.storage.older_runs.counters import upgrade_counters
+    from raftmon.driver.storage.older_runs.events import add_clock_shifts, upgrade_event
+    from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults
+    from raftmon.driver.storage.older_runs.messages import upgrade_messages
+    from raftmon.monitor.packets.capture_reader import is_capture
+    from raftmon.monitor.raft.database.reading import open_empty, open_store
 
 if TYPE_CHECKING:
     from raftmon.driver.histories.history import History
@@ -209,7 +218,6 @@ class Recording:
     def history(self) -> History:
         """The clients' operations. Raises InputError if they cannot be read."""
         from raftmon.driver.histories.history import History  # commands that only list runs need no reader
-        from raftmon.driver.histories.readers.formats import read_history
 
         self.check_history_was_shared()
         if not self.has_folder or (self.is_attached and not self.folder.history.exists()):
@@ -247,8 +255,6 @@ class Recording:
     @cached_property
     def capture(self) -> Path | None:
         """The file of the packets, or None if there is none that can be read."""
-        from raftmon.monitor.packets.capture_reader import is_capture  # slow to import
-
         if not self.has_own_messages:
             return self._capture
         return self.folder.packets if is_capture(self.folder.packets) else None
@@ -267,14 +273,10 @@ class Recording:
 
     def open_messages(self) -> sqlite3.Connection:
         """Return a further connection like ``messages``, for a reader that adds temporary tables or views to it."""
-        from raftmon.monitor.raft.database.reading import open_empty, open_store  # imports the codecs
-
         if self.has_own_messages and not self.database.exists():
             return open_empty(self.wall_offset_ns)
         connection = open_store(self.database, self.wall_offset_ns)
         if connection.is_older:
-            from raftmon.driver.storage.older_runs.messages import upgrade_messages  # slow to import
-
             upgrade_messages(connection, self.capture)
         return connection
 
@@ -313,9 +315,6 @@ class Recording:
 def list_faults(records: Sequence[FaultRecord], log: RunLog, counters: Counters) -> list[FaultRecord]:
     """Return ``Recording.faults`` from parts that may not be stored yet, such as the counters of a live monitor."""
     # A list of messages or of runs needs no faults, and starts faster without these modules.
-    from raftmon.driver.storage.faults import group_acts, list_acts, list_logged_faults
-    from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults
-
     logged = list(list_logged_faults(log))
     records = number_faults(records, logged)
     known_ids = {record.id for record in records}

@@ -23,15 +23,18 @@ from typing import Any
 
 import msgspec
 import orjson
-import psutil
 
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.setup.errors import NO_ROOM, InputError, is_full
 from raftmon.setup.process.sandbox import enter, inside, is_private, own_to_caller
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.format_versions import is_run_config, run_config
 from raftmon.setup.util.json_lines import json_lines as json_lines
 from raftmon.setup.util.json_lines import json_objects as json_objects
 from raftmon.setup.util.records import read_whole_record
+
+with deferred_imports():
+    import psutil
 
 CONFIG = "config.json"
 RESULTS = "results.json"

@@ -11,8 +11,6 @@ from typing import Any, NamedTuple
 import pytest
 
 from raftmon.driver.quantities import counted
-from raftmon.driver.run.cluster.file_watch import FileMistake
-from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.outcomes import (
     HARMLESS,
     BadVerdict,
@@ -30,8 +28,16 @@ from raftmon.driver.testing.outcomes import (
 )
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.driver.testing.session_rules import take_rule_outcomes
-from raftmon.setup.errors import InputError, NotFormed, RaftmonError
+from raftmon.setup.errors import FileMistake, InputError, NotFormed, RaftmonError
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.shell_commands import shorten_path
+
+with deferred_imports():
+    from raftmon.driver.storage.crashes import list_crashes
+    from raftmon.driver.storage.recording import Recording
+    from raftmon.driver.storage.repetition import read_repetition
+    from raftmon.driver.storage.run_folder import RunFolder
+    from raftmon.driver.testing.starvation import excuse_timeout
 
 _SECTION = "raftmon"
 RUN_FOLDER = pytest.StashKey[Path]()
@@ -111,8 +117,6 @@ def _classify(error: BaseException) -> tuple[Ending, str]:
 def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> None:
     """Add the attribute ``raftmon`` to the report of one phase. It has plain values, because reports are serialized."""
     if error is not None and RUN_FOLDER in item.stash and report.failed:
-        from raftmon.driver.testing.starvation import excuse_timeout
-
         error = excuse_timeout(error, item.stash[RUN_FOLDER])
     ending, message = (Ending.OK, "") if error is None else _classify(error)
     # Plugins for soft assertions fail a report without an error. So does a strict xfail, before the run is judged.
@@ -219,10 +223,6 @@ def fold_reports(reports: Sequence[Any]) -> None:
 def _add_from_run(phases: Sequence[Any]) -> None:
     """Add to the first failed report the command that repeats its test, and the crashes that no message names."""
     # The plugin is loaded in every project, and must import little.
-    from raftmon.driver.storage.crashes import list_crashes
-    from raftmon.driver.storage.repetition import read_repetition
-    from raftmon.driver.storage.run_folder import RunFolder
-
     annotated = [report for report in phases if getattr(report, "raftmon", {}).get("run")]
     failed = next((report for report in annotated if report.failed), None)
     if failed is None:

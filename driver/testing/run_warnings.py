@@ -19,10 +19,9 @@ from raftmon.driver.testing.outcomes import RaftmonWarning
 from raftmon.driver.testing.session_rules import record_rule_outcomes
 from raftmon.monitor.queue.kernel_path import hosts_named
 from raftmon.monitor.rules.conditions import Links, leaves
-from raftmon.monitor.rules.engine import RESIZED_ADVICE
 from raftmon.monitor.rules.language import rule_from_item, write_rule
 from raftmon.monitor.rules.sources import is_python
-from raftmon.monitor.stored_counters import Counters
+from raftmon.monitor.stored_counters import RESIZED_ADVICE, Counters
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology
 

@@ -10,14 +10,18 @@ import zipfile
 import zlib
 from pathlib import Path
 
-from raftmon.driver.analysis.exports.pcapng import write_commented_capture
 from raftmon.driver.storage.output_kinds import refuse_existing
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, LIVE, REPLACEABLE, RunFolder
-from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import written_whole
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    from raftmon.driver.analysis.exports.pcapng import write_commented_capture
+    from raftmon.driver.analysis.report.report import render_report
+    from raftmon.driver.storage.shared_copy import open_shared
 
 _MOST_BYTES = 20 * 1024**3
 _MOST_FILES = 100_000
@@ -36,8 +40,6 @@ def pack(folder: RunFolder, target: Path, *, private_data: bool = False) -> tupl
 
     with open_shared(folder, private_data=private_data) as shared:
         if shared.omission:
-            from raftmon.driver.analysis.report.report import render_report  # slow to import
-
             (shared.folder.path / "report.html").write_text(render_report(Recording(folder)), encoding="utf-8")
             if is_capture(folder.packets):  # only the packets' headers show which messages waited in TCP
                 write_commented_capture(None, folder.packets, shared.folder.packets, blank=True)

@@ -16,10 +16,10 @@ from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.dry_run.evaluator import DryRun, MessageResult, ReplayResult
 from raftmon.monitor.dry_run.recording import RecordedTraffic
 from raftmon.monitor.packets.view import PacketView
-from raftmon.monitor.rules.engine import RESIZED_ADVICE
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.scripts import Scripts
+from raftmon.monitor.stored_counters import RESIZED_ADVICE
 from raftmon.setup.errors import InputError
 
 _SEED = "dry run"

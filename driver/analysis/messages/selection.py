@@ -12,7 +12,6 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.analysis.messages.arrivals import find_arrival
-from raftmon.driver.analysis.messages.lag import measure_lag
 from raftmon.driver.analysis.messages.query import MessageQuery
 from raftmon.driver.analysis.messages.reader import MessageReader, read_member_ids
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
@@ -32,6 +31,10 @@ from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import kinds_asked
 from raftmon.monitor.raft.treatment import Fate
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    from raftmon.driver.analysis.messages.lag import measure_lag
 
 if TYPE_CHECKING:
     from raftmon.driver.analysis.messages.operations.record import OperationTrace

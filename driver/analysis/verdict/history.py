@@ -6,9 +6,12 @@ from collections.abc import Callable
 
 from raftmon.driver.checkers.base import Checker, Result
 from raftmon.driver.checkers.selection import checkers_for
-from raftmon.driver.checkers.wire.checker import same_text
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.recording import Recording
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    from raftmon.driver.checkers.wire.checker import same_text
 
 RunChecker = Callable[[Checker, History], Result]
 """``check_safely``, or the same with other limits."""

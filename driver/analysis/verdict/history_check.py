@@ -8,16 +8,7 @@ from dataclasses import dataclass
 
 from msgspec import structs
 
-from raftmon.driver.analysis.results.conclusions import (
-    AVAILABILITY,
-    RUN,
-    Conclusion,
-    list_conclusions,
-)
-from raftmon.driver.analysis.verdict.checks import Kind, run_checks
-from raftmon.driver.analysis.verdict.explanations import ABOUT_NODES
 from raftmon.driver.analysis.verdict.history import choose_checkers, select_recorded_keys
-from raftmon.driver.analysis.verdict.run_problems import leave_out_damaged_facts
 from raftmon.driver.checkers.assumptions import Assumptions
 from raftmon.driver.checkers.base import TEST_NAME, Checker, Result, combine
 from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
@@ -25,6 +16,13 @@ from raftmon.driver.checkers.selection import chosen_checkers
 from raftmon.driver.checkers.supported_operations import PerKey, explaining
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.recording import Recording
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    from raftmon.driver.analysis.results import conclusions
+    from raftmon.driver.analysis.verdict import explanations
+    from raftmon.driver.analysis.verdict.checks import Kind, run_checks
+    from raftmon.driver.analysis.verdict.run_problems import leave_out_damaged_facts
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,29 +61,38 @@ def check_history(
         with show_progress(checker.name):
             return check_safely(checker, operations, config.timeout_s, config.memory_mb)
 
+    if not recording.has_folder:  # the other checks would have no file to read, and are slow to import
+        checkers = _select_checkers(recording, config)
+        return HistoryCheck(checkers, [run_checker(checker, recording.history) for checker in checkers])
+
     damage = leave_out_damaged_facts(recording)
+    checkers = _select_checkers(recording, config)
     if config.checkers:  # they replace all checks of the data, and no liberty of a test overrules the user
         history = select_recorded_keys(recording)
-        checkers = [Assumptions(), *chosen_checkers(config.checkers, history, level=config.level)]
         results = [run_checker(checker, history) for checker in checkers]
-        results += run_checks(recording, (), only=(Kind.RUN, Kind.APPLICATION, *ABOUT_NODES)).results
+        results += run_checks(recording, (), only=(Kind.RUN, Kind.APPLICATION, *explanations.ABOUT_NODES)).results
     else:
-        checkers = choose_checkers(recording, level=config.level, trusted=config.trusted)
         results = run_checks(recording, checkers, run_checker=run_checker).results
     return HistoryCheck(checkers, results + damage)
+
+
+def _select_checkers(recording: Recording, config: CheckConfig) -> list[Checker]:
+    if config.checkers:
+        return [Assumptions(), *chosen_checkers(config.checkers, select_recorded_keys(recording), level=config.level)]
+    return choose_checkers(recording, level=config.level, trusted=config.trusted)
 
 
 def check_run_problems(recording: Recording) -> list[Result]:
     """Return what can be said about a run without a history: the outcome of its test, and its own problems."""
     damage = leave_out_damaged_facts(recording)
-    return run_checks(recording, (), only=(TEST_NAME, RUN)).results + damage
+    return run_checks(recording, (), only=(TEST_NAME, conclusions.RUN)).results + damage
 
 
-def conclude_again(recording: Recording, results: Sequence[Result]) -> list[Conclusion]:
+def conclude_again(recording: Recording, results: Sequence[Result]) -> list[conclusions.Conclusion]:
     """Return the lines of the verdict of a run that was checked again. What it measured is taken from its results."""
     stored = recording.results
-    checkers = {name: row for name, row in stored.checkers.items() if name == AVAILABILITY}
+    checkers = {name: row for name, row in stored.checkers.items() if name == conclusions.AVAILABILITY}
     checkers |= {result.checker: result.to_row() for result in results}
     # The run's problems are among the results (``check_run``).
     stored = structs.replace(stored, valid=combine(results), checkers=checkers, reasons=[], error=None)
-    return list_conclusions(stored, recording)
+    return conclusions.list_conclusions(stored, recording)

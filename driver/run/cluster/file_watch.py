@@ -19,7 +19,7 @@ from raftmon.adapters.file_check import (
 )
 from raftmon.adapters.hooks import hooks
 from raftmon.monitor.raft.database.reading import open_messages
-from raftmon.setup.errors import InputError, NotFormed
+from raftmon.setup.errors import FileMistake, InputError
 from raftmon.setup.topology import Host, Topology
 
 _PAUSE_S = 0.5
@@ -27,10 +27,6 @@ _POLL_EVERY_S = 1.0
 _MOST_S = 15.0
 _WRITTEN_KEYS = "SELECT DISTINCT key FROM entries WHERE value_size > 0 AND key LIKE ?"
 _MEMBERS = "SELECT DISTINCT source FROM messages WHERE kind IN ('MsgApp', 'MsgAppResp') AND NOT reject"
-
-
-class FileMistake(NotFormed):
-    """The system's file does not fit the server's responses. Nothing can be tested, so the verdict is *unknown*."""
 
 
 class FileWatch:

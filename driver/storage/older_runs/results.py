@@ -15,9 +15,12 @@ from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.storage.older_runs.config import upgrade_settings
-from raftmon.driver.storage.older_runs.counters import upgrade_counters
-from raftmon.driver.storage.older_runs.faults import upgrade_fault_row
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    from raftmon.driver.storage.older_runs.counters import upgrade_counters
+    from raftmon.driver.storage.older_runs.faults import upgrade_fault_row
 
 if TYPE_CHECKING:
     from raftmon.driver.histories.history import History

@@ -19,17 +19,19 @@ from typing import Any
 
 import orjson
 
-from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.headers import IPV4_HEADER_BYTES, address_pair, locate_transport
-from raftmon.monitor.raft.codecs.base import Codec
-from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.raft.database.times import convert_message_times
-from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.format_versions import check_format
+
+with deferred_imports():
+    from raftmon.monitor.packets.capture_reader import read_capture
+    from raftmon.monitor.raft.codecs.base import Codec
+    from raftmon.monitor.raft.decoder import Decoder
 
 WANTED = "messages.wanted"
 """A file next to ``messages.sqlite`` during the run. Its modification time is that of the last request."""
@@ -280,7 +282,7 @@ def parse_head(row: sqlite3.Row, carrier: str, **more: Any) -> MessageHead:
     )
 
 
-def find_recorded(record: Path, capture: Path, number: int, codecs: Sequence[Codec] = BUILT_IN) -> RaftMessage:
+def find_recorded(record: Path, capture: Path, number: int, codecs: Sequence[Codec]) -> RaftMessage:
     """Return message ``number`` (``id`` in ``messages.sqlite``) with its entries and bytes.
 
     The names of its nodes are those of the database. Only the message's connection is decoded, up to its last packet.

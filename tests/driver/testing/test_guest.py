@@ -112,3 +112,16 @@ def test_the_plugin_loads_with_a_pytest_that_lacks_a_private_name(tmp_path: Path
 
 def test_a_parser_without_its_private_names_gets_no_short_names():
     assert expand_short_names(["--seed", "1"], object()) == ["--seed", "1"]
+
+
+PRINT_LOADERS = """
+from raftmon.driver.run import spec
+from raftmon.driver.testing import scripts
+
+def test_loaders():
+    print(*(type(module.__loader__).__name__ for module in (spec, scripts)))
+"""
+
+
+def test_pytest_rewrites_the_assertions_of_the_shipped_tests_only(tmp_path: Path):
+    assert "SourceFileLoader AssertionRewritingHook" in run_project(tmp_path, {"test_theirs.py": PRINT_LOADERS})

@@ -5,7 +5,8 @@ from unittest.mock import Mock
 import pytest
 
 from raftmon.adapters.file_check import OTHER_STATUS_FILE, FileReport, LogView
-from raftmon.driver.run.cluster.file_watch import FileMistake, FileWatch
+from raftmon.driver.run.cluster.file_watch import FileWatch
+from raftmon.setup.errors import FileMistake
 from raftmon.setup.topology import Topology
 from tests.driver.run.cluster.test_leadership import Record
 

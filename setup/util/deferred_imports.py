@@ -1,0 +1,70 @@
+"""Imports that stand at the top of a module, and take place when their names are first used.
+
+A small command spends most of its time on imports, and most of them serve options or inputs that it was not given.
+An import inside a function avoids that, but hides what a module depends on. So write it after the other imports:
+
+    with deferred_imports():
+        from raftmon.driver.analysis.report.report import render_report
+
+Type checkers, editors and the contracts of ``setup.cfg`` see an ordinary import. At run time the name is a stand-in,
+which can be called and has the public attributes of the real object, but is not that object. So it cannot be a base
+class, or stand in ``isinstance``, ``except`` or an operator. For these and for constants, import the module, and write
+``module.NAME``. ``tests/conventions/test_deferred_imports.py`` checks each use.
+"""
+
+from __future__ import annotations
+
+import builtins
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from types import SimpleNamespace
+from typing import Any
+
+_REPLACING = threading.Lock()
+
+
+class _StandIn:
+    """A module, or a name in it. That is looked up at each use, so it follows the patches of tests."""
+
+    __slots__ = ("_origin",)
+
+    def __init__(self, module: str, name: str | None) -> None:
+        self._origin = module, name
+
+    def __call__(self, /, *arguments: Any, **named: Any) -> Any:
+        return _import_now(*self._origin)(*arguments, **named)
+
+    def __getattr__(self, attribute: str) -> Any:
+        if attribute.startswith("_"):  # pytest and inspect probe every global of a module
+            raise AttributeError(attribute)
+        return getattr(_import_now(*self._origin), attribute)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _import_now, self._origin
+
+
+def _import_now(module: str, name: str | None) -> Any:
+    return __import__(module) if name is None else getattr(__import__(module, fromlist=[name]), name)
+
+
+@contextmanager
+def deferred_imports() -> Iterator[None]:
+    """Defer the imports of a block at the top of a module. Other threads import as usual meanwhile."""
+    thread = threading.get_ident()
+
+    def defer(module: str, globals: Any = None, locals: Any = None, fromlist: Any = (), level: int = 0) -> Any:
+        # A finalizer or a signal's handler may import in this thread, but not from the top of a module.
+        if threading.get_ident() != thread or globals is None or locals is not globals or fromlist == []:
+            return usual_import(module, globals, locals, fromlist, level)
+        if fromlist is None:
+            return _StandIn(module, None)
+        return SimpleNamespace(**{name: _StandIn(module, name) for name in fromlist})
+
+    with _REPLACING:
+        usual_import = builtins.__import__
+        builtins.__import__ = defer  # type: ignore[assignment]
+        try:
+            yield
+        finally:
+            builtins.__import__ = usual_import
