@@ -55,7 +55,10 @@ class DebianPackages:
         return debian(folder, *self.names, libraries=self.libraries, suite=Suite(self.suite, state))
 
     def fetch_snapshot(self, folder: Path, _state: Path) -> Origin:
-        """Unpack the pinned files from Debian's snapshot archive, which is slower, but removes nothing."""
+        """Unpack the pinned files from Debian's snapshot archive, which is slower, but removes nothing.
+
+        This has not been tried on the real archive.
+        """
         pin = self._read_pin()
         checksums = from_pool(folder, pin["files"], f"{_SNAPSHOTS}/{pin['time']}")
         return Origin(f"Debian {self.suite}'s {self.names[0]} of {pin['time']}", checksums)

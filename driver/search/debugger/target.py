@@ -221,7 +221,7 @@ class DebugTarget:
         except subprocess.TimeoutExpired as error:
             raise InputError(f"gdb did not end within {_ANSWER_S:g} s") from error
         finally:
-            self._freezer.hold()  # gdb may have let the node continue
+            self._freezer.hold()  # gdb may have let the node run alone, so its clock will jump back
 
     def keep(self, steps: list[tuple[str, str]], file: str) -> None:
         """Write a scenario file of (step, effect) pairs. Raises InputError if that is impossible."""
