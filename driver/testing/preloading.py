@@ -48,7 +48,7 @@ def preload_programs() -> None:
     preload("raftmon.monitor")
     preload("raftmon.monitor.recorder")
     twin("raftmon.monitor.raft.database._store")
-    twin("raftmon.monitor.raft._steady")
+    twin("raftmon.monitor.raft.conformance._checker")
     if disk.why_not() is None:
         preload("raftmon.setup.disks")
 

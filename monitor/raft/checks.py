@@ -12,7 +12,6 @@ from raftmon.monitor.raft.conformance.rules import RULES, UNSEEN, WHOLE_RECORD
 from raftmon.monitor.raft.directory import Incarnations
 from raftmon.monitor.raft.inferences import describe_doubts, list_doubted
 from raftmon.monitor.raft.message import RaftMessage
-from raftmon.monitor.raft.steady import SteadyTraffic
 from raftmon.monitor.raft.tracker import ClusterChange, Tracker
 from raftmon.monitor.raft.treatment import Treatment
 from raftmon.monitor.raft.variant import Variant
@@ -70,10 +69,9 @@ def describe_left_out(summary: Mapping[str, Any]) -> list[str]:
 
 
 class MessageChecks:
-    """Checks messages in their recorded order. Pass each to ``steady``, and to ``feed`` if that returns False.
+    """Checks messages in their recorded order.
 
-    ``steady`` processes common messages, which only update the newest rows of the tables. ``renamed`` and
-    ``incarnations`` are as in ``InvariantChecker``, ``variants`` as in ``ConformanceChecker``.
+    ``renamed`` and ``incarnations`` are as in ``InvariantChecker``, ``variants`` as in ``ConformanceChecker``.
     """
 
     def __init__(
@@ -85,12 +83,7 @@ class MessageChecks:
         self.tracker = Tracker()
         # The decoder appends to this list the names that a new node has taken over.
         self._replaced: list[str] = incarnations.replaced if incarnations is not None else []
-        self.conformance = ConformanceChecker(renamed, incarnations, variants)
-
-        # The fast path for common messages, compiled if possible. It writes the tables of both objects above.
-        fast_path = fastest(SteadyTraffic)(self.tracker, self.conformance)
-        self.steady = fast_path.feed
-        self._collect_fast_path_counts = fast_path.settle
+        self.conformance = fastest(ConformanceChecker)(renamed, incarnations, variants)
 
     def feed(
         self, message: RaftMessage, treatment: Treatment | None, delivered: bool | None
@@ -110,7 +103,6 @@ class MessageChecks:
 
         ``at_stake`` counts the occasions to violate it. It is None if the rule does not apply to the system.
         """
-        self._collect_fast_path_counts()
         checker = self.conformance
 
         # The rules in WHOLE_RECORD are not checked from the first gap in the recording on.

@@ -1,8 +1,6 @@
 """Tracks the state of a cluster by its messages: leader, term, role, commit and match of each node, and elections.
 
 Pure: it takes messages and returns changes. docs/reference/raft.md explains what the messages show.
-
-``monitor/raft/steady.py`` applies the changes for steady traffic: update both together.
 """
 
 from __future__ import annotations
@@ -139,18 +137,18 @@ class Tracker:
                 return []
             node = group.nodes[source] = NodeState(source)
 
-        changes = self._update_term(node, message)
+        changes = self._update_term(node, message) if message.term > node.term else []
         self._update_roles(group, node, message, changes, delivered)
         return changes
 
     def _update_term(self, node: NodeState, message: RaftMessage) -> list[ClusterChange]:
-        """Raise the sender's term to that of its message, and return the changes."""
+        """Raise the sender's term to the higher one of its message, and return the changes."""
         changes: list[ClusterChange] = []
         kind = message.kind
         term = message.term
         is_future_term = kind == "MsgPreVote" or (kind == "MsgPreVoteResp" and not message.reject)
         is_term_of_request = (message.extra or {}).get("request_term")
-        if term > node.term and not is_future_term and not is_term_of_request:
+        if not is_future_term and not is_term_of_request:
             node.term = term
             changes.append(self._change(message, "term", node.name, term))
             # A node enters a new term as a follower, unless it acts as a candidate or as the leader.
@@ -166,7 +164,7 @@ class Tracker:
         kind = message.kind
         term = message.term
         target = group.nodes.get(message.target or "")
-        if delivered and target is not None and target.role == "leader" and self._deposes(message, target.term):
+        if target and term > target.term and target.role == "leader" and delivered and self._deposes(message):
             target.role = "follower"
             target.term = term
             changes.append(self._change(message, "role", target.name, "follower"))
@@ -184,17 +182,18 @@ class Tracker:
             if election is not None:
                 election.votes.add(node.name)
         elif kind == "MsgAppResp" and not message.reject:
-            node.match = max(node.match, message.index)
+            if message.index > node.match:
+                node.match = message.index
             self._set_role(node, "follower", message, changes)
         elif kind == "MsgHeartbeatResp":
             self._set_role(node, "follower", message, changes)
 
     @staticmethod
-    def _deposes(message: RaftMessage, term: int) -> bool:
-        """Whether a leader of ``term`` steps down on this message. It may ignore vote requests (thesis, 4.2.3)."""
+    def _deposes(message: RaftMessage) -> bool:
+        """Whether a leader of an earlier term steps down on this message. It may ignore vote requests (4.2.3)."""
         own_term = not (message.extra or {}).get("request_term")
         kinds = ("MsgAppResp", "MsgHeartbeatResp", *LEADER_KINDS)
-        return own_term and message.term > term and message.kind in kinds
+        return own_term and message.kind in kinds
 
     def replaced(self, name: str) -> None:
         """Reset the state of a node, because an empty node has replaced it."""
@@ -244,18 +243,20 @@ class Tracker:
         is_new_leader = group.newest.heard(node.name, message.term)
         if is_new_leader:
             self._handle_new_leader(group, node, message, changes)
-        if message.term == group.leader_term:
+        if node.role != "leader" and message.term == group.leader_term:
             self._set_role(node, "leader", message, changes)
 
         target = message.target
         follower = group.nodes.get(target) if target is not None else None
         if message.kind in ("MsgApp", "MsgHeartbeat"):
             if message.kind == "MsgApp":
-                node.match = max(node.match, message.entries[-1].index if message.entries else message.index)
-            node.commit = max(node.commit, message.commit)
-            if follower is not None:
-                # A follower can commit only entries that it has.
-                follower.commit = max(follower.commit, min(message.commit, follower.match))
+                last_index = message.entries[-1].index if message.entries else message.index
+                if last_index > node.match:
+                    node.match = last_index
+            if message.commit > node.commit:
+                node.commit = message.commit
+            if follower is not None and follower.commit < message.commit and follower.commit < follower.match:
+                follower.commit = min(message.commit, follower.match)  # it can commit only entries that it has
         elif message.kind == "MsgTimeoutNow" and target is not None:
             self.last_transfer[group.name] = (target, message.time_ns)
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from msgspec import Struct
+
 from raftmon.monitor.raft.cluster_invariants import CLUSTER_INVARIANTS
 from raftmon.monitor.raft.message import RaftMessage
 
@@ -41,8 +43,7 @@ def witness_of(message: RaftMessage) -> Witness:
 
 
 # A Fact is stored instead of a Witness, because formatting each message's description would take most of the time.
-@dataclass(slots=True)
-class Fact:
+class Fact(Struct, gc=False):
     """The short form of a message, which tables keep as evidence. ``opened_ns`` is when its connection was opened."""
 
     time_ns: int
@@ -53,20 +54,6 @@ class Fact:
     target: str | None
     term: int
     opened_ns: int
-
-
-def fact_of(message: RaftMessage) -> Fact:
-    """Return the fields of a message that a later violation may cite."""
-    return Fact(
-        message.time_ns,
-        message.first_packet,
-        message.last_packet,
-        message.kind,
-        message.source,
-        message.target,
-        message.term,
-        message.channel.opened_ns,
-    )
 
 
 _SENT_LAST = ("MsgAppResp", "MsgVoteResp", "MsgPreVoteResp")  # in order among themselves

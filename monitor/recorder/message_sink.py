@@ -123,7 +123,6 @@ class MessageRecord:
     def _begin_checks(self) -> None:
         directory = self.decoder.directory
         self.checks = MessageChecks(directory.renamed, directory.incarnations, variants_of(self.decoder.codecs))
-        self._check_fast = self.checks.steady
 
     def packet(self, number: int, time_ns: int, data: bytes, comment: str | None, delivered: bool | None) -> int:
         """Decode a packet, store and check the messages that it completes, and return their number.
@@ -138,14 +137,12 @@ class MessageRecord:
             return 0
 
         store_message = self._store_message
-        check_fast = self._check_fast
         if self._early or self._groups.may_rename:
             self._check_stored({store_message(sent, delay, delivered): (sent, delay, delivered) for sent in messages})
         else:
             for message in messages:
                 store_message(message, delay, delivered)
-                if not check_fast(message, delay, delivered):  # the fast path takes only routine messages
-                    self._check(message, delay, delivered)
+                self._check(message, delay, delivered)
         if time_ns >= self._state_due_ns:
             self._store_states(time_ns)
         return len(messages)
@@ -180,8 +177,7 @@ class MessageRecord:
             self.checks.conformance.tampering = tampering
 
         for message, treatment, delivered in stored.values():
-            if not self._check_fast(message, treatment, delivered):
-                self._check(message, treatment, delivered)
+            self._check(message, treatment, delivered)
         if not self._groups.may_rename:
             self._early.clear()
 
@@ -210,13 +206,14 @@ class MessageRecord:
             self.checks.conformance.misses(missing, self.decoder.now_ns)
 
     def _check(self, message: RaftMessage, treatment: Treatment | None, delivered: bool | None) -> None:
-        """Run the complete checks on a message, and store the changes of the cluster and the violations."""
+        """Check a message, and store the changes of the cluster and the violations."""
         self._report_missing_bytes()
         changes, violations = self.checks.feed(message, treatment, delivered)
         if changes:
             self.store.add_changes(changes)
             self._state_due_ns = 0  # store the nodes' states with this packet
-        self._store_violations(violations)
+        if violations:
+            self._store_violations(violations)
 
     def _store_violations(self, violations: Iterable[Violation]) -> None:
         for violation in violations:

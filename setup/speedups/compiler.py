@@ -160,7 +160,7 @@ def _compile(name: str, folder: Path, compiler: Sequence[str], environment: dict
             "-o",
             str(c_file),
         )
-        cython = [sys.executable, "-m", "cython", *options, str(loader.source(name))]
+        cython = [sys.executable, "-m", "cython", *options, str(_copy_source(name, scratch))]
         step(cython, f"translate {name} to C", scratch, environment)
 
         include = f"-I{sysconfig.get_path('include')}"
@@ -170,13 +170,28 @@ def _compile(name: str, folder: Path, compiler: Sequence[str], environment: dict
         module.replace(folder / loader.file_name(name))
 
 
+def _copy_source(name: str, folder: Path) -> Path:
+    """Copy a module's source into ``folder``. The copy imports the compiled version of each module that it cimports."""
+    source = loader.source(name)
+    text = source.read_text("utf-8")
+    for module in set(loader.cimports(name)).intersection(loader.TWINS):
+        text = text.replace(f"from {module.replace('._', '.')} import ", f"from {module} import ")
+    copy = folder / source.name
+    copy.write_text(text, "utf-8")
+    return copy
+
+
 def _write_declarations(name: str, folder: Path) -> None:
     """Write into ``folder`` a .pxd for each Python module from which the compiled module ``name`` cimports classes."""
     for module_name, names in loader.cimports(name).items():
+        if module_name in loader.TWINS:
+            continue  # it has a .pxd of its own
         declarations = Path(folder, *module_name.split(".")).with_suffix(".pxd")
         declarations.parent.mkdir(parents=True, exist_ok=True)
         # A constructor ``new_X`` is declared together with its class X.
-        classes = [by_name(f"{module_name}:{imported}") for imported in names if not imported.startswith("new_")]
+        classes = [
+            by_name(f"{module_name}:{imported}") for imported in sorted(names) if not imported.startswith("new_")
+        ]
         declarations.write_text("".join(map(_declare_struct, classes)))
 
 

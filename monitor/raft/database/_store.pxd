@@ -4,11 +4,19 @@ cimport cython
 
 from raftmon.monitor.raft.message cimport Entry, RaftMessage
 
+cdef class _RowBatch:
+    cdef object _connection, _insert_one, _insert_many
+    cdef Py_ssize_t _width
+    cdef list _values
+
+    cdef add(self, tuple row)
+
 cdef class MessageStore:
     cdef readonly object path, messages, waiting, entries_left_out
     cdef readonly dict ranges
     cdef readonly bint skips
-    cdef object _connection, _final_indexes, _committed
+    cdef object _connection, _committed
+    cdef _RowBatch _message_rows, _entry_rows
     cdef bint _live, _in_transaction
     cdef list _queued
     cdef set _labels
@@ -17,8 +25,8 @@ cdef class MessageStore:
 
     cpdef add(self, RaftMessage message, treatment=*, delivered=*)
     cdef _update_ranges(self, RaftMessage message)
-    @cython.locals(entry=Entry, entries=tuple)
+    @cython.locals(entry=Entry, entries=tuple, earlier=tuple, position=Py_ssize_t, left_out=Py_ssize_t, exhausted=Py_ssize_t)
     cdef _add_entries(self, message_id, RaftMessage message)
 
 @cython.locals(entries=tuple)
-cdef tuple message_row(message_id, RaftMessage message, treatment, delivered)
+cdef tuple _make_row(message_id, RaftMessage message, treatment, delivered)

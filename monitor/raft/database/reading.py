@@ -114,15 +114,13 @@ LIVE_INDEXES = """
 CREATE INDEX messages_time ON messages(time_ns);
 CREATE INDEX states_node ON states(node, time_ns);
 """  # for queries of a live run; cheap to maintain
-GROWING_INDEXES = """
+INDEXES = """
 CREATE INDEX messages_packet ON messages(last_packet);
 CREATE INDEX entries_index ON entries(log_index);
 CREATE INDEX messages_kind ON messages(kind, time_ns);
 CREATE INDEX messages_link ON messages(source, target, time_ns);
-"""  # these grow at their end, or at the end of each kind and link: cheap for a thread that only writes
-INDEXES = """
 CREATE INDEX entries_key ON entries(key);
-"""
+"""  # created at the end: sorting all rows once is cheaper than inserting each
 _COMPUTED_ACTION = "CASE WHEN verdict IS NOT NULL THEN action_of(verdict) END"  # for schema 1
 _HAS_UTC = """SELECT 1 FROM meta WHERE key = 'clock' AND value = '"utc"'"""
 

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any
 import orjson
 
 from raftmon.monitor.raft.database.reading import (
-    GROWING_INDEXES,
     INDEXES,
     LIVE_INDEXES,
     SCHEMA_VERSION,
@@ -28,7 +27,6 @@ from raftmon.monitor.raft.directory import MEMBER_ID, find_member_ids
 from raftmon.monitor.raft.message import merge_effect, text_of
 from raftmon.monitor.raft.treatment import Fate, ForgedMessage, Treatment, parse_treatment
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.speedups.loader import twin
 
 if TYPE_CHECKING:  # the compiled version has C types of some of these names
     from raftmon.monitor.raft.decoder import WireEvent
@@ -38,17 +36,16 @@ if TYPE_CHECKING:  # the compiled version has C types of some of these names
 
 __all__ = ["MessageStore", "open_store", "text_of"]
 
-_TRANSACTION = 50_000  # messages per transaction if there are no readers: ending one waits for the writing thread
+_TRANSACTION = 50_000  # messages per transaction if there are no readers
 
 KEPT_VALUE = 256
 _LARGEST = (1 << 63) - 1
 MOST_TIMES = 16  # the same entry is written; a leader may send the same thousand entries a thousand times
 MAX_SENT = 40_000
-INSERT_MESSAGE = f"INSERT INTO messages VALUES ({','.join('?' * 25)}, NULL, NULL, NULL)"
+_ROWS_PER_INSERT = 32  # older versions of SQLite allow 999 parameters
 _UPDATE_FATE = (
     "UPDATE messages SET verdict = ?, action = ?, delivered = ?, arrival = ?, late_ns = ?, copies_ns = ? WHERE id = ?"
 )
-INSERT_ENTRY = f"INSERT INTO entries VALUES ({','.join('?' * 11)})"
 
 
 def _clamp_integer(item: Any) -> Any:
@@ -56,38 +53,45 @@ def _clamp_integer(item: Any) -> Any:
     return min(item, _LARGEST) if isinstance(item, int) else item
 
 
-class PlainConnection:
-    """A connection to an SQLite file. Each method raises sqlite3.Error if that fails.
+def _execute(connection: sqlite3.Connection, statement: str, values: Sequence[Any]) -> None:
+    try:
+        connection.execute(statement, values)
+    except OverflowError:
+        connection.execute(statement, tuple(map(_clamp_integer, values)))
 
-    ``_connection.pyx`` is the compiled version, which is used if it was built. Python's module takes
-    longer per row, mostly for the columns that are NULL.
+
+class _RowBatch:
+    """Inserts rows into a table, many with one statement, which halves their cost. Methods raise sqlite3.Error.
+
+    A row has the table's first ``width`` columns. The ``unset`` columns after them are NULL.
     """
 
-    def __init__(self, path: Path, inserts: Sequence[str], aside: bool = False) -> None:
-        """``inserts`` are the statements of ``insert``. ``aside``: a separate thread may write their rows."""
-        self._connection = sqlite3.connect(path, isolation_level=None)
-        self._cursor = self._connection.cursor()
-        self._inserts = inserts
-        self.script = self._connection.executescript
-        self.close = self._connection.close
+    def __init__(self, connection: sqlite3.Connection, table: str, width: int, unset: int = 0) -> None:
+        self._connection = connection
+        self._width = width
+        self._values: list[Any] = []
+        row = f"({', '.join(['?'] * width + ['NULL'] * unset)})"
+        # Without OR FAIL, SQLite keeps a journal for each statement, so that it can take back its first rows.
+        self._insert_one = f"INSERT OR FAIL INTO {table} VALUES {row}"
+        self._insert_many = self._insert_one + f", {row}" * (_ROWS_PER_INSERT - 1)
 
-    def execute(self, sql: str, row: Sequence[Any] = ()) -> None:
-        """Execute one statement with these parameters."""
-        self._connection.execute(sql, tuple(map(_clamp_integer, row)))
+    def add(self, row: tuple[Any, ...]) -> None:
+        """Keep a row, and write the batch if it is full."""
+        self._values.extend(row)
+        if len(self._values) == self._width * _ROWS_PER_INSERT:
+            values = self._values
+            self._values = []
+            _execute(self._connection, self._insert_many, values)
 
-    def insert(self, number: int, row: Sequence[Any]) -> None:
-        """Execute the statement with this number. A failure may be raised by a later call."""
-        try:
-            self._cursor.execute(self._inserts[number], row)
-        except OverflowError:
-            self.execute(self._inserts[number], row)
+    def flush(self) -> None:
+        """Write the rows that were kept."""
+        values = self._values
+        self._values = []
+        for start in range(0, len(values), self._width):
+            _execute(self._connection, self._insert_one, values[start : start + self._width])
 
 
-_compiled = twin("raftmon.monitor.raft.database._connection")
-Connection: type[PlainConnection] = PlainConnection if _compiled is None else _compiled.Connection
-
-
-def message_row(
+def _make_row(
     message_id: int, message: RaftMessage, treatment: Treatment | None, delivered: bool | None
 ) -> tuple[Any, ...]:
     """Return the row for the table ``messages``."""
@@ -141,21 +145,21 @@ class MessageStore:
     def __init__(self, path: Path, meta: Mapping[str, Any] | None = None, *, live: bool = True) -> None:
         """Create the file, and replace an existing one. Raises InputError if it cannot be written.
 
-        If ``live``, the two indexes by time are maintained from the start. Otherwise all indexes but one are, by a
-        thread that runs in parallel with decoding. ``finish`` creates the others.
+        If ``live``, the two indexes by time are maintained from the start. ``finish`` creates all others.
         """
         try:
             # If it is not live, an incomplete file is neither read nor kept, so no journal has to reach the disk.
             settings = f"PRAGMA synchronous = OFF; PRAGMA journal_mode = {'WAL' if live else 'MEMORY'};"
-            _create_file(path, settings + TABLES + LIVE_INDEXES + ("" if live else GROWING_INDEXES), meta or {})
-            self._connection = Connection(path, (INSERT_MESSAGE, INSERT_ENTRY), not live)
-            self._connection.script(settings)
-            self._final_indexes = GROWING_INDEXES + INDEXES if live else INDEXES
+            _create_file(path, settings + TABLES + (LIVE_INDEXES if live else ""), meta or {})
+            self._connection = sqlite3.connect(path, isolation_level=None)
+            self._connection.executescript(settings)
         except (sqlite3.Error, OSError) as error:
             raise InputError(f"cannot write {path}: {error}; choose another place with -o") from error
 
         self.path = path
         self._live = live
+        self._message_rows = _RowBatch(self._connection, "messages", width=25, unset=3)
+        self._entry_rows = _RowBatch(self._connection, "entries", width=11)
         self._in_transaction = False
         self._committed = 0  # the number of messages at the last COMMIT
         self.messages = 0
@@ -183,7 +187,7 @@ class MessageStore:
                 self._begin()
             self._labels.add(message.source)
             self._labels.add(message.target)
-            self._connection.insert(0, message_row(message_id, message, treatment, delivered))  # 0: INSERT_MESSAGE
+            self._message_rows.add(_make_row(message_id, message, treatment, delivered))
             if message.entries:
                 self._add_entries(message_id, message)
             if message.entries or message.snapshot_index:
@@ -247,7 +251,7 @@ class MessageStore:
                     f"{operation.request_id:x}" if operation.request_id else None,
                     operation.detail or None,
                 )
-                self._connection.insert(1, row)  # 1: INSERT_ENTRY
+                self._entry_rows.add(row)
 
         # Forget the counts of the oldest entries, to limit the memory.
         if len(self._times_written) > MAX_SENT:
@@ -362,8 +366,10 @@ class MessageStore:
         try:
             if not self._in_transaction:
                 self._begin()
+            self._message_rows.flush()
+            self._entry_rows.flush()
             for statement, row in self._queued:
-                self._connection.execute(statement, row)
+                _execute(self._connection, statement, row)
             self._connection.execute("COMMIT")
         except sqlite3.Error as error:
             raise self._failure(error) from error
@@ -426,7 +432,7 @@ class MessageStore:
         self.settle()
 
         try:
-            self._connection.script(self._final_indexes)
+            self._connection.executescript(INDEXES if self._live else LIVE_INDEXES + INDEXES)
             self._connection.execute("BEGIN")
             for old, new in renamed.items():
                 if old != new:

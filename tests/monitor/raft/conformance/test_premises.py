@@ -140,13 +140,12 @@ def test_only_the_fixed_part_of_a_variable_entry_is_compared(fixed, rules):
     assert judge(first, second)[0] == rules
 
 
-def test_entries_whose_contents_are_not_compared_get_a_caveat_also_in_steady_traffic():
+def test_entries_whose_contents_are_not_compared_get_a_caveat():
     checks = check(*elect(2, (1, 9)), append(2, 10), append(2, 10, "n3"))
     for target, data in (("n2", b"all records"), ("n3", b"compacted")):
         entry = VariableEntry(2, 12, data, left_out="for compressed batches")
         sent = dataclasses.replace(message("MsgApp", "n1", target, 2, log_term=2, index=11), entries=(entry,))
-        if not checks.steady(sent, None, True):
-            checks.feed(sent, None, True)
+        checks.feed(sent, None, True)
     assert checks.conformance.violations == []
     assert describe_coverage(checks.summary()) == ["log_matching was not checked for compressed batches"]
 

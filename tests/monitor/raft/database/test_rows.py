@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import sqlite3
 import tempfile
 from pathlib import Path
@@ -15,24 +16,15 @@ from hypothesis import strategies as st
 from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.protobuf import write_varint
-from raftmon.monitor.raft.database import store
-from raftmon.monitor.raft.database.reading import TABLES
-from raftmon.monitor.raft.database.store import INSERT_MESSAGE, Connection, MessageStore, PlainConnection, message_row
+from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
+from raftmon.setup.errors import RaftmonError
 from raftmon.setup.speedups.loader import fastest
 from tests.monitor.raft.wire import DATA
 from tests.support.machine import needs_compiler
 
-pytestmark = needs_compiler
 Compiled = fastest(MessageStore)
-
-
-def plain(path: Path) -> MessageStore:
-    """A store that only Python's sqlite3 writes."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "Connection", PlainConnection)
-        return MessageStore(path)
 
 
 Rows = list[tuple[Any, ...]]
@@ -54,40 +46,48 @@ def written(made: Any, path: Path, messages: list[RaftMessage]) -> tuple[Rows, R
 def same(messages: list[RaftMessage]) -> int:
     """Both ways over the messages; how many rows of entries there were."""
     with tempfile.TemporaryDirectory() as folder:
-        paths = [Path(folder) / name for name in ("mine", "theirs", "aside")]
+        paths = [Path(folder) / name for name in ("mine", "theirs", "capture")]
         mine = written(Compiled(paths[0]), paths[0], messages)
-        assert mine == written(plain(paths[1]), paths[1], messages)
+        assert mine == written(MessageStore(paths[1]), paths[1], messages)
         assert mine == written(Compiled(paths[2], live=False), paths[2], messages)
         return len(mine[1])
 
 
-def test_what_sqlite_refuses_is_told_by_both(tmp_path: Path) -> None:
-    for number, kind in enumerate((Connection, PlainConnection)):
-        with pytest.raises(sqlite3.Error, match="unable to open"):
-            kind(tmp_path / "nowhere" / "x", ())
-        database = kind(tmp_path / str(number), ())
-        for wrong in (lambda one=database: one.script("CREATE nonsense"), lambda one=database: one.execute("NONSENSE")):
-            with pytest.raises(sqlite3.Error, match="syntax error"):
-                wrong()
-        database.script("CREATE TABLE one (x INTEGER PRIMARY KEY)")
-        database.execute("INSERT INTO one VALUES (?)", (1,))
-        with pytest.raises(sqlite3.Error, match="UNIQUE"):
-            database.execute("INSERT INTO one VALUES (?)", (1,))
-        database.close()
+def append(term: int) -> RaftMessage:
+    entries = (Entry(term, 2, b"x"),)
+    channel = Channel(1, "msgapp", "etcd")
+    return RaftMessage(1, "MsgApp", "a", "b", term, 1, 1, 1, entries, False, 0, b"", channel, 1, 1, 1, b"")
 
 
-def test_what_the_thread_could_not_write_is_told_at_the_next_statement(tmp_path: Path) -> None:
-    database = Connection(tmp_path / "x", (INSERT_MESSAGE,), aside=True)
-    database.script(TABLES)
-    database.execute("BEGIN")
-    one = RaftMessage(1, "MsgApp", "a", "b", 1, 1, 1, 1, (), False, 0, b"", Channel(1, "msgapp", "etcd"), 1, 1, 1, b"")
-    for _ in range(2):
-        database.insert(0, message_row(7, one, None, None))
-    with pytest.raises(sqlite3.Error, match="UNIQUE"):
-        database.execute("COMMIT")
-    database.close()
+@pytest.mark.parametrize("count", [1, 31, 32, 33, 100])
+def test_a_flush_shows_every_row_and_terms_beyond_sqlites_integers_are_limited(tmp_path: Path, count: int) -> None:
+    made = Compiled(tmp_path / "x")
+    for term in [(1 << 64) - 1, *range(1, count)]:
+        made.add(append(term))
+    made.flush()
+    with contextlib.closing(sqlite3.connect(tmp_path / "x")) as reader:
+        for table in ("messages", "entries"):
+            assert [term for (term,) in reader.execute(f"SELECT term FROM {table}")] == [
+                (1 << 63) - 1,
+                *range(1, count),
+            ]
+    made.finish((), {}, ())
 
 
+@pytest.mark.parametrize("count", [1, 32])
+def test_a_row_that_sqlite_refuses_is_reported(tmp_path: Path, count: int) -> None:
+    made = Compiled(tmp_path / "x")
+
+    def write() -> None:
+        for _ in range(count):
+            made.add(dataclasses.replace(append(1), kind=None))
+        made.flush()
+
+    with pytest.raises(RaftmonError, match=r"cannot write .*NOT NULL"):
+        write()
+
+
+@needs_compiler
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["etcd-3.4.23-head", "etcd-3.5.30", "nats-2.10.27", "hashicorp-raft-1.1.2", "ovsdb-3.5.0"]
@@ -118,6 +118,7 @@ puts = st.builds(
 )
 
 
+@needs_compiler
 @pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(
