@@ -7,6 +7,7 @@ checksum-neutral prefixes, RFC 6296). Otherwise checksums are updated incrementa
 
 from __future__ import annotations
 
+import functools
 import ipaddress
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -25,6 +26,7 @@ from raftmon.monitor.packets.view import ACK, SYN, TCP, UDP
 from raftmon.setup.topology import Link
 
 _MAX_CONNECTIONS = 65_536
+_NO_CHANGE = 0xFFFF  # a zero of ones' complement
 _SHORTEST = {TCP: 20, UDP: 8}  # headers
 _CHECKSUM_OFFSET = {TCP: 16, UDP: 6}
 
@@ -60,18 +62,23 @@ def _word_sum(data: bytes) -> int:
     return int.from_bytes(data, "big") % 0xFFFF  # 2**16 = 1 modulo 2**16 - 1: the ones' complement sum
 
 
+@functools.lru_cache(maxsize=4096)
+def _find_change(old: bytes, new: bytes) -> int:
+    """Return ~m + m' of RFC 1624: what replacing ``old`` with ``new`` adds to a ones' complement sum."""
+    return 0xFFFF - _word_sum(old) + _word_sum(new)
+
+
 def is_neutral(old: bytes, new: bytes) -> bool:
     """Whether replacing ``old`` with ``new`` (both of even length) leaves an Internet checksum valid."""
-    return _word_sum(old) == _word_sum(new)
+    return _find_change(old, new) == _NO_CHANGE
 
 
-def _update_checksum(checksum: bytes, old_sum: int, new_sum: int) -> bytes:
-    """Return the updated checksum by RFC 1624, equation 3: HC' = ~(~HC + ~m + m')."""
-    total = (0xFFFF - int.from_bytes(checksum, "big")) + (0xFFFF - old_sum) + new_sum
-    # Ones' complement addition adds the carry back, which may carry once more.
-    total = (total & 0xFFFF) + (total >> 16)
-    total = (total & 0xFFFF) + (total >> 16)
-    return (0xFFFF - total).to_bytes(2, "big")
+def _update_checksum(packet: bytearray, offset: int, change: int) -> None:
+    """Update the checksum at ``offset`` by RFC 1624, equation 3: HC' = ~(~HC + ~m + m')."""
+    total = 0xFFFF - (packet[offset] << 8 | packet[offset + 1]) + change
+    checksum = -total % 0xFFFF  # the complement of ``total`` with its carries added back
+    packet[offset] = checksum >> 8
+    packet[offset + 1] = checksum & 0xFF
 
 
 def readdress(data: bytes, addresses: bytes) -> bytes:
@@ -87,36 +94,34 @@ def readdress(data: bytes, addresses: bytes) -> bytes:
     old = data[start:end]
     if old == addresses:
         return data
-    if is_neutral(old, addresses):
+    change = _find_change(old, addresses)
+    if change == _NO_CHANGE:
         return data[:start] + addresses + data[end:]
 
-    old_sum = _word_sum(old)
-    new_sum = _word_sum(addresses)
     packet = bytearray(data)
     packet[start:end] = addresses
     if is_ipv4:
-        packet[IPV4_CHECKSUM] = _update_checksum(data[IPV4_CHECKSUM], old_sum, new_sum)
+        _update_checksum(packet, IPV4_CHECKSUM.start, change)
     if not (is_ipv4 and is_later_ipv4_fragment(data)):
-        _update_transport_checksum(packet, old_sum, new_sum)
+        _update_transport_checksum(packet, change)
     return bytes(packet)
 
 
-def _update_transport_checksum(packet: bytearray, old_sum: int, new_sum: int) -> None:
+def _update_transport_checksum(packet: bytearray, change: int) -> None:
     """Update the TCP or UDP checksum in place, after the word sum of the packet's addresses has changed."""
     header_length, protocol = locate_transport(packet)
     if protocol not in _CHECKSUM_OFFSET:
         return
 
     start = header_length + _CHECKSUM_OFFSET[protocol]
-    checksum = bytes(packet[start : start + 2])
-    is_absent = protocol == UDP and checksum == b"\0\0"  # RFC 768: a UDP sender may leave it out
-    if len(checksum) < 2 or is_absent:
+    end = start + 2
+    is_absent = protocol == UDP and packet[start:end] == b"\0\0"  # RFC 768: a UDP sender may leave it out
+    if len(packet) < end or is_absent:
         return
 
-    updated = _update_checksum(checksum, old_sum, new_sum)
-    if protocol == UDP and updated == b"\0\0":
-        updated = b"\xff\xff"  # the other form of zero, which does not mean "absent"
-    packet[start : start + 2] = updated
+    _update_checksum(packet, start, change)
+    if protocol == UDP and packet[start:end] == b"\0\0":
+        packet[start:end] = b"\xff\xff"  # the other form of zero, which does not mean "absent"
 
 
 class AddressBook:

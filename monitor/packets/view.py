@@ -7,6 +7,7 @@ other protocol. No input raises an exception: missing fields are None, and ``mal
 from __future__ import annotations
 
 import socket
+from collections.abc import Callable
 from struct import Struct, pack
 from typing import Any
 
@@ -14,10 +15,7 @@ from raftmon.monitor.packets.headers import (
     IPV4_CHECKSUM,
     IPV4_HEADER_BYTES,
     IPV4_PAIR_BYTES,
-    IPV4_TOTAL_LENGTH,
     IPV6_HEADER_BYTES,
-    is_ipv4_fragment,
-    locate_transport,
 )
 from raftmon.setup.topology import Link
 
@@ -35,6 +33,7 @@ URG = 0x20
 Connection = tuple[tuple[str, int], tuple[str, int]]
 
 _IPV4 = Struct("!BxHxxHBB").unpack_from  # version and header length, total length, fragment, ttl, protocol
+_IPV4_FOR_SUM = Struct("!BxHxxHxBxxQ").unpack_from  # the same without ttl, and both addresses as one number
 _IPV6 = Struct("!xxxxHBB").unpack_from  # payload length, next header, hop limit
 _TCP = Struct("!HHIIBBH").unpack_from
 _PORTS = Struct("!HH").unpack_from
@@ -380,28 +379,29 @@ def transport_sum_is_valid(data: bytes) -> bool | None:
     return internet_checksum(pseudo + data[start : view.end]) == 0
 
 
-def completed(data: bytes) -> bytes:
+def completed(data: bytes, compute_checksum: Callable[[bytes], int] = internet_checksum) -> bytes:
     """Return the packet with its transport checksum, if the sender left that to the network card.
 
     The kernel then stores only the sum of the pseudo header (CHECKSUM_PARTIAL, linux/skbuff.h).
     """
     # Only complete TCP and UDP packets in IPv4 are considered.
-    if len(data) < IPV4_HEADER_BYTES or data[0] >> 4 != 4 or is_ipv4_fragment(data):
+    if len(data) < IPV4_HEADER_BYTES:
         return data
-    start, protocol = locate_transport(data)
-    length = len(data) - start
+    first_byte, total_length, fragment, protocol, addresses = _IPV4_FOR_SUM(data)
+    if first_byte >> 4 != 4 or fragment & 0x3FFF or total_length != len(data):  # 0x3FFF: more fragments, and offset
+        return data
+    start = (first_byte & 15) * 4
+    length = total_length - start
     if start < IPV4_HEADER_BYTES or protocol not in _MIN_HEADER_BYTES or length < _MIN_HEADER_BYTES[protocol]:
-        return data
-    if int.from_bytes(data[IPV4_TOTAL_LENGTH], "big") != len(data):
         return data
 
     offset = start + _CHECKSUM_AT[protocol]
-    partial_sum = 0xFFFF - internet_checksum(_pseudo_header(data, 4, protocol, length))
-    if int.from_bytes(data[offset : offset + 2], "big") != partial_sum:
+    partial_sum = (addresses + protocol + length) % 0xFFFF or 0xFFFF  # as in ``internet_checksum``
+    if data[offset] << 8 | data[offset + 1] != partial_sum:
         return data
 
     # The field already holds the pseudo header's sum, so the segment's own bytes are enough.
-    checksum = internet_checksum(data[start:])
+    checksum = compute_checksum(data[start:])
     if protocol == UDP and checksum == 0:  # RFC 768: zero would mean "none"
         checksum = 0xFFFF
     return data[:offset] + checksum.to_bytes(2, "big") + data[offset + 2 :]

@@ -3,9 +3,6 @@
 A frame is a head (``time_ns`` u64, link id u16, length of the packet u16, length of what was sent u16, length of the
 comment u16, flags u8; little-endian) and those three byte strings. ``PipeBacklog`` keeps what does not fit in the pipe.
 If the backlog is full, whole batches are lost and counted.
-
-``RecordPath`` converts frames to pcapng blocks. ``_frames.pyx`` has its compiled
-version, with the same results. numpy was no faster in live runs, where few packets arrive at once.
 """
 
 from __future__ import annotations
@@ -22,12 +19,9 @@ from dataclasses import dataclass
 from operator import itemgetter
 from typing import NamedTuple
 
-from raftmon.monitor.packets.addresses import AddressBook
 from raftmon.monitor.packets.headers import IPV6_HEADER_BYTES
-from raftmon.monitor.packets.pcapng_writer import PcapngWriter
-from raftmon.monitor.packets.view import SYN, TCP, completed
+from raftmon.monitor.packets.view import SYN, TCP
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.speedups.loader import twin
 from raftmon.setup.topology import Link
 
 NO_LINK = 0xFFFF
@@ -46,7 +40,6 @@ DELIVERED = 1
 SENT_DIFFERS = 2
 """Flags of a frame."""
 FRAME_HEAD = struct.Struct("<QHHHHB")
-"""``FrameHead`` of ``_frames.pyx`` must match."""
 
 
 class PipeFrame(NamedTuple):
@@ -151,7 +144,7 @@ class FrameBatch(NamedTuple):
         )
 
 
-def find_syns_in_python(chunk: bytes) -> list[PlainFrame]:
+def find_syns(chunk: bytes) -> list[PlainFrame]:
     """Return the frames of a batch's chunk whose packet is a TCP segment with SYN. IPv6 must have no extensions."""
     found = []
     offset = 0
@@ -328,78 +321,3 @@ class RecordedPacket:
     delivered: bool
     sent: bytes | None
     link_id: int = NO_LINK
-
-
-class Fed(NamedTuple):
-    """The packets that a piece of the stream completed: number, bytes, and arrival of the first (0 if none)."""
-
-    packets: int
-    size: int
-    oldest_ns: int
-
-
-class RecordPathInPython:
-    """Reads the pipe's stream, which may be split anywhere. Without a ``writer``, ``take`` returns no blocks.
-
-    The capture's interfaces are the links in order, then NOBODY. ``dropped`` gets the numbers of the packets that were
-    not delivered. Checksums that senders left to the network card are completed.
-    """
-
-    def __init__(self, book: AddressBook, writer: PcapngWriter | None) -> None:
-        self._book = book
-        self._decoder = FrameDecoder()
-        self._writer = writer
-        self.dropped: deque[int] = deque()
-        self._blocks: list[bytes] = []
-        self.waiting_bytes = 0
-
-    @property
-    def pending_bytes(self) -> int:
-        """Return the number of bytes of an incomplete frame."""
-        return self._decoder.pending_bytes
-
-    def feed(self, data: bytes, number: int, packets: list[RecordedPacket] | None) -> Fed:
-        """Read the packets in a piece of the stream, restore their real addresses, and encode them as pcapng blocks.
-
-        If ``packets`` is given, they are also appended to it, numbered from ``number`` + 1.
-        """
-        first_number = number
-        size = 0
-        oldest_ns = 0
-        links = self._book.links
-        with_real_addresses = self._book.recorded
-        writer = self._writer
-        for time_ns, link_id, arrived, comment, delivered, sent in self._decoder.feed(data):
-            number += 1
-            size += len(arrived)
-            oldest_ns = oldest_ns or time_ns
-            recorded = with_real_addresses(link_id, completed(arrived))
-            if not delivered:
-                self.dropped.append(number)
-            if writer is not None:
-                interface = len(links) if link_id == NO_LINK else link_id
-                block = writer.packet(interface, time_ns, recorded, comment)
-                self._blocks.append(block)
-                self.waiting_bytes += len(block)
-            if packets is not None:
-                recorded_sent = with_real_addresses(link_id, sent) if sent else sent
-                link = NOBODY if link_id == NO_LINK else links[link_id]
-                packets.append(
-                    RecordedPacket(number, time_ns, link, recorded, comment, delivered, recorded_sent, link_id)
-                )
-        return Fed(number - first_number, size, oldest_ns)
-
-    def take(self) -> bytes:
-        """Return the blocks since the last call."""
-        blocks = b"".join(self._blocks)
-        self._blocks.clear()
-        self.waiting_bytes = 0
-        return blocks
-
-
-RecordPath: type[RecordPathInPython] = RecordPathInPython
-"""The compiled class if it was built, otherwise the one in Python."""
-find_syns: Callable[[bytes], list[PlainFrame]] = find_syns_in_python
-if (_compiled := twin("raftmon.monitor.recorder._frames")) is not None:
-    RecordPath = _compiled.RecordPath
-    find_syns = _compiled.find_syns

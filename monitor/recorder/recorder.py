@@ -23,7 +23,8 @@ from raftmon.monitor.raft.codecs.table import all_codecs
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.recorder.leader_board import BoardWriter, HeadScan
 from raftmon.monitor.recorder.message_sink import MessageSink
-from raftmon.monitor.recorder.pipe import BATCH_NS, NOBODY, RecordPath
+from raftmon.monitor.recorder.pipe import BATCH_NS, NOBODY
+from raftmon.monitor.recorder.record_path import RecordPath
 from raftmon.monitor.recorder.undecoded import UndecodedPackets
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import short_place
@@ -148,7 +149,7 @@ class Recorder:
 
         The bytes may end inside a frame.
         """
-        progress = self._file_reader.feed(data, self.packets, None)
+        progress = self._file_reader.feed(data, self.packets)
         self.packets += progress.packets
         self.bytes += progress.size
         if self._file_reader.waiting_bytes >= _WRITE_BYTES:

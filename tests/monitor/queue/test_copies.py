@@ -8,12 +8,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftmon.monitor.packets.view import internet_checksum, repaired
-from raftmon.monitor.queue.kernel_path import Copies, CopiesInPython, in_order, in_order_in_python
+from raftmon.monitor.queue.copies import Copies
+from raftmon.monitor.queue.kernel_path import in_order
 from raftmon.monitor.recorder.pipe import FrameDecoder, PipeFrame, encode
+from raftmon.setup.speedups.loader import fastest
 from tests.support.machine import needs_compiler
 
-KINDS = sorted({CopiesInPython, Copies}, key=repr)
-ORDERS = sorted({in_order_in_python, in_order}, key=repr)
+KINDS = sorted({Copies, fastest(Copies)}, key=repr)
 PAIRS = [bytes([10, 77, one, 2, 10, 78, other, 2]) for one, other in ((1, 2), (2, 1))]
 SECOND = 1_000_000_000
 
@@ -81,7 +82,7 @@ pieces = st.lists(messages | st.binary(max_size=30), max_size=6).map(b"".join)
 @needs_compiler
 @given(st.lists(st.tuples(pieces, st.integers(0, 2**60), st.integers(0, 2**60)), max_size=4))
 def test_both_read_the_same(story):
-    assert read(CopiesInPython, story) == read(Copies, story)
+    assert read(Copies, story) == read(fastest(Copies), story)
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -122,20 +123,12 @@ frames = st.lists(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("order", ORDERS)
 @given(frames, frames)
-def test_copies_and_judged_packets_come_in_the_order_of_their_times(order, copies, judged):
+def test_copies_and_judged_packets_come_in_the_order_of_their_times(copies, judged):
     copies.sort(key=lambda frame: frame.time_ns)
     judged.sort(key=lambda frame: frame.time_ns)
     together = sorted([*copies, *judged], key=lambda frame: frame.time_ns)  # stable: of equal ones the copy first
-    assert order(encode(copies), encode(judged)) == encode(together)
-
-
-@pytest.mark.slow
-@needs_compiler
-@given(frames, frames)
-def test_frames_that_are_not_in_order_come_as_both_orders_have_them(copies, judged):
-    assert in_order(encode(copies), encode(judged)) == in_order_in_python(encode(copies), encode(judged))
+    assert in_order(encode(copies), encode(judged)) == encode(together)
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -155,7 +148,6 @@ def test_a_damaged_message_gives_no_copy_and_spoils_no_earlier_one(kind, damaged
     assert (count, links, last_ns, rest) == (1, {5: 1}, SECOND, None)
 
 
-@pytest.mark.parametrize("order", ORDERS)
-def test_a_changed_packet_keeps_both_versions_between_copies(order):
+def test_a_changed_packet_keeps_both_versions_between_copies():
     first, changed, last = PipeFrame(1, 0, b"a"), PipeFrame(2, 1, b"old", "why", sent=b"new"), PipeFrame(3, 0, b"b")
-    assert order(encode([first, last]), encode([changed])) == encode([first, changed, last])
+    assert in_order(encode([first, last]), encode([changed])) == encode([first, changed, last])

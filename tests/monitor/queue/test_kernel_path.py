@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from raftmon.monitor.queue import kernel_path
-from raftmon.monitor.queue.kernel_path import Copies, CopiesInPython, KernelPath
+from raftmon.monitor.queue.kernel_path import KernelPath
 from raftmon.monitor.recorder.pipe import FrameBatch, FrameDecoder
 from tests.monitor.queue.simulated_kernel import MS, SimulatedKernel
 from tests.monitor.queue.test_copies import PAIRS
@@ -21,9 +21,8 @@ def kernel(monkeypatch):
     return SimulatedKernel(monkeypatch)
 
 
-@pytest.fixture(params=sorted({CopiesInPython, Copies}, key=repr))
-def path(kernel, monkeypatch, request):
-    monkeypatch.setattr(kernel_path, "Copies", request.param)
+@pytest.fixture
+def path(kernel):
     return KernelPath(BOOK.by_pair)
 
 

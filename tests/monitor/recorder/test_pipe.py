@@ -1,6 +1,4 @@
 import os
-import subprocess
-import sys
 
 import pytest
 from hypothesis import given
@@ -17,11 +15,8 @@ from raftmon.monitor.recorder.pipe import (
     PipeFrame,
     encode,
     find_syns,
-    find_syns_in_python,
     open_pipe,
 )
-from raftmon.setup.speedups.loader import is_built
-from tests.support.machine import needs_compiler
 
 frames = st.builds(
     PipeFrame,
@@ -143,31 +138,12 @@ def test_a_reader_that_takes_what_comes_is_never_late():
     os.close(writer)
 
 
-@pytest.mark.parametrize("layout", [">QHHHHB", "<QHHHHH"])
-@needs_compiler
-def test_a_compiled_module_with_another_layout_of_frames_is_not_used(layout):
-    module = "raftmon.monitor.recorder._frames"
-    assert is_built(module)
-    script = f"""
-import struct
-made = struct.Struct
-struct.Struct = lambda layout: made({layout!r} if layout == "<QHHHHB" else layout)
-from raftmon.monitor.recorder import pipe
-from raftmon.setup.speedups.loader import twin
-assert pipe.FRAME_HEAD.format == {layout!r}
-print(twin({module!r}))
-"""
-    done = subprocess.run([sys.executable, "-P", "-c", script], capture_output=True, text=True, timeout=60, check=False)
-    assert done.stdout == "None\n", done.stderr
-
-
-@pytest.mark.parametrize("find", [find_syns, find_syns_in_python])
-def test_syns_are_found_in_a_batch(find):
+def test_syns_are_found_in_a_batch():
     syns = [IP() / TCP(flags="S"), IP(options=[IPOption_NOP()] * 4) / TCP(flags="SA"), IPv6() / TCP(flags="S")]
     others = [IP() / TCP(flags="A") / b"\x02", IP() / UDP() / (b"\x02" * 40), IP(ihl=15) / TCP(flags="S"), IP()]
     frames = [(number, 1, bytes(packet)) for number, packet in enumerate([*others, *syns])]
     changed = PipeFrame(0, 1, bytes(others[0]), "rewrite 41 B to 40 B", sent=bytes(syns[0]))
-    assert find(encode([changed, *frames])) == frames[len(others) :]
+    assert find_syns(encode([changed, *frames])) == frames[len(others) :]
 
 
 def test_each_packet_is_in_the_pipe_or_counted_when_the_backlog_is_closed():

@@ -1,4 +1,4 @@
-"""The two ways into the record are one: of the same frames, in whatever pieces, both make the same."""
+"""Frames become blocks of the capture, with real addresses and complete checksums, in whatever pieces they come."""
 
 from pathlib import Path
 
@@ -14,14 +14,12 @@ from raftmon.monitor.packets.addresses import AddressBook
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.packets.view import transport_sum_is_valid
-from raftmon.monitor.recorder.pipe import NO_LINK, NOBODY, PipeFrame, RecordPath, RecordPathInPython, encode
-from raftmon.setup.speedups.loader import is_built
+from raftmon.monitor.recorder.pipe import NO_LINK, NOBODY, PipeFrame, encode
+from raftmon.monitor.recorder.record_path import RecordPath
 from raftmon.setup.topology import Topology
 from tests.monitor.queue.test_copies import PAIRS
 from tests.monitor.queue.test_copies import packet as unfinished_packet
-from tests.support.machine import needs_compiler
 
-PATHS = sorted({RecordPathInPython, RecordPath}, key=repr)
 TOPOLOGIES = [Topology.star(2), Topology.star(2, transparent=True)]
 BOOKS = [
     AddressBook(MonitorConfig.of_topology(topology, Path("/x"), monotonic_ns=1, wall_ns=2)) for topology in TOPOLOGIES
@@ -57,71 +55,52 @@ frames = st.one_of(
 )
 
 
-def fed(kind, book, pieces, with_writer, with_packets):
-    path = kind(book, PcapngWriter(NAMES, OFFSET_NS, "raftmon") if with_writer else None)
-    got = [] if with_packets else None
-    told, blocks, number = [], [], 0
+def fed(book, pieces):
+    path = RecordPath(book, PcapngWriter(NAMES, OFFSET_NS, "raftmon"))
+    number = 0
     for piece in pieces:
-        try:
-            told.append(path.feed(piece, number, got))
-        except IndexError as error:  # bytes that are no packet, with a verdict's changes
-            return type(error)
-        number += told[-1].packets
-        told.append((path.pending_bytes, path.waiting_bytes))
-        blocks.append(path.take())
-    return told, blocks, got, path.dropped
+        number += path.feed(piece, number).packets
+    return number, path.pending_bytes, path.waiting_bytes, path.take(), path.dropped
 
 
 @pytest.mark.slow
-@needs_compiler
-@settings(max_examples=300)
-@given(st.sampled_from(BOOKS), st.lists(frames, max_size=12), st.integers(1, 200), st.booleans(), st.booleans())
-def test_both_ways_into_the_record_do_the_same(book, story, piece, with_writer, with_packets):
-    data = encode([frame for frame in story if frame[1] == NO_LINK or frame[1] < len(book.links)])
-    pieces = [data[at : at + piece] for at in range(0, len(data), piece)]
-    results = [fed(kind, book, pieces, with_writer, with_packets) for kind in PATHS]
-    assert results[0] == results[1]
+@settings(max_examples=100)
+@given(st.sampled_from(BOOKS), st.lists(frames, max_size=12), st.integers(1, 200))
+def test_any_bytes_in_any_pieces_give_the_same_blocks(book, story, piece):
+    story = [frame for frame in story if frame[1] == NO_LINK or frame[1] < len(book.links)]
+    data = encode(story)
+    whole = fed(book, [data])
+    assert whole[:2] == (len(story), 0)
+    assert fed(book, [data[at : at + piece] for at in range(0, len(data), piece)]) == whole
 
 
-def test_what_was_installed_is_compiled():
-    assert (RecordPath is not RecordPathInPython) == is_built("raftmon.monitor.recorder._frames")
-
-
-@pytest.mark.parametrize("kind", PATHS)
-def test_a_packet_goes_into_the_file_between_real_addresses_with_good_checksums(kind, tmp_path):
+def test_a_packet_goes_into_the_file_between_real_addresses_with_good_checksums(tmp_path):
     arrived = _tcp("10.77.1.2", "10.78.2.2", b"hello", [], 0)
-    path = kind(BOOKS[0], PcapngWriter(NAMES, OFFSET_NS, "raftmon"))
-    packets = []
-    assert path.feed(encode([(7, 0, arrived), (8, NO_LINK, b"\x45?")]), 3, packets) == (2, len(arrived) + 2, 7)
+    path = RecordPath(BOOKS[0], PcapngWriter(NAMES, OFFSET_NS, "raftmon"))
+    assert path.feed(encode([(7, 0, arrived), (8, NO_LINK, b"\x45?")]), 3) == (2, len(arrived) + 2, 7)
     file = tmp_path / "x.pcapng"
     file.write_bytes(PcapngWriter(NAMES, OFFSET_NS, "raftmon").header + path.take())
     found = list(read_capture(file))
     real = _tcp("10.77.1.2", "10.77.2.2", b"hello", [], 0)
     assert [(packet.time_ns, packet.data) for packet in found] == [(OFFSET_NS + 7, real), (OFFSET_NS + 8, b"\x45?")]
-    assert [(packet.number, packet.data, packet.link) for packet in packets] == [
-        (4, real, BOOKS[0].links[0]),
-        (5, b"\x45?", NOBODY),
-    ]
     assert path.waiting_bytes == 0
 
 
-@pytest.mark.parametrize("kind", PATHS)
-def test_many_large_packets_fit(kind):
+def test_many_large_packets_fit():
     arrived = _tcp("10.77.1.2", "10.78.2.2", bytes(60_000), [], 0)
-    path = kind(BOOKS[0], PcapngWriter(NAMES, OFFSET_NS, "raftmon"))
+    path = RecordPath(BOOKS[0], PcapngWriter(NAMES, OFFSET_NS, "raftmon"))
     chunk = encode([(7, 0, arrived)] * 50)
-    assert path.feed(chunk, 0, None).packets == 50
+    assert path.feed(chunk, 0).packets == 50
     assert len(path.take()) > 50 * len(arrived)
 
 
-@pytest.mark.parametrize("kind", PATHS)
-@pytest.mark.parametrize("size", [0, 1, 2, 3, 65_001])
+@pytest.mark.parametrize("size", [0, 1, 2, 3, 5000, 5002, 5003, 65_001])
 @pytest.mark.parametrize("comment", ["", "delay 5.000 ms", "two\nlines"])
-def test_a_checksum_that_was_left_to_the_network_card_is_completed(kind, size, comment):
+def test_a_checksum_that_was_left_to_the_network_card_is_completed(size, comment):
     arrived = unfinished_packet(PAIRS[0], (b"\xff\xfe\x07" * size)[:size])
-    path = kind(BOOKS[0], PcapngWriter(NAMES, OFFSET_NS, "raftmon"))
+    path = RecordPath(BOOKS[0], PcapngWriter(NAMES, OFFSET_NS, "raftmon"))
 
-    path.feed(encode([PipeFrame(7, 0, arrived, comment)]), 0, None)
+    path.feed(encode([PipeFrame(7, 0, arrived, comment)]), 0)
 
     assert not transport_sum_is_valid(arrived)
     assert transport_sum_is_valid(path.take()[28 : 28 + len(arrived)])
