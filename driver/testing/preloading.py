@@ -62,5 +62,3 @@ def _preload_codec(system_name: str) -> None:
         by_name(codec.editor)
     if codec.heads:
         by_name(codec.heads)
-    if codec.packets:
-        twin(codec.packets)

@@ -15,7 +15,6 @@ from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.tcp_table import ByteBudget, Consumer, Flow, StreamTable
 from raftmon.monitor.packets.tls_share import begins_tls_record
 from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, MIN_SNIFFED, Codec, PairTaps, TapCounters, guess
-from raftmon.monitor.raft.codecs.own_entries import OwnEntries
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.group_finder import CLUES, CONNECTION, GroupFinder
@@ -23,7 +22,6 @@ from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.setup.plugins.raft_wire import ONE_GROUP, PORT
 from raftmon.setup.plugins.user_code import short_place
-from raftmon.setup.speedups.loader import twin
 
 __all__ = ["Decoder", "WireEvent"]
 
@@ -60,21 +58,6 @@ _Protocol = Codec | Literal["foreign", "tls"]
 
 _MAX_HELD_EVENTS = 10_000
 _MAX_FAILURE = 300
-
-
-_FastDecoder = Callable[[int, int, bytes], Sequence[RaftMessage] | None]
-
-
-def _load_fast_decoder(decoder: Decoder) -> _FastDecoder | None:
-    """Return the compiled function that decodes the most common packets, or None if there is none.
-
-    It is not used if the user supplies a reader of log entries (``OwnEntries``).
-    """
-    candidates = [codec for codec in decoder.codecs if codec.packets]
-    if not candidates or any(isinstance(codec.taps, OwnEntries) for codec in candidates):
-        return None
-    compiled = twin(candidates[0].packets)
-    return None if compiled is None else compiled.Packets(decoder).packet
 
 
 @dataclass(slots=True)
@@ -138,18 +121,11 @@ class Decoder:
         setting = next((codec.group for codec in codecs if codec.group), ONE_GROUP)
         self.groups = GroupFinder(setting, self.taps.inferences)
         self._shardable = {codec.name for codec in codecs if codec.group and setting != ONE_GROUP}
-        self._at_once = _load_fast_decoder(self)
 
     def packet(self, number: int, time_ns: int, data: bytes) -> Sequence[RaftMessage]:
         """Add an IP packet, and return the messages that it completes."""
         self.now_ns = time_ns
         self.packets += 1
-        # The compiled decoder handles the most common packets, and returns None for the others.
-        if self._at_once is not None and (decoded := self._at_once(number, time_ns, data)) is not None:
-            if decoded:
-                self.messages += len(decoded)
-            return decoded
-
         # TCP reassembly feeds the codecs, which append their messages to ``_out``.
         self.streams.packet(data, number)
         if self._out:

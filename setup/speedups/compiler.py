@@ -188,40 +188,24 @@ def _write_declarations(name: str, folder: Path) -> None:
             continue  # it has a .pxd of its own
         declarations = Path(folder, *module_name.split(".")).with_suffix(".pxd")
         declarations.parent.mkdir(parents=True, exist_ok=True)
-        # A constructor ``new_X`` is declared together with its class X.
-        classes = [
-            by_name(f"{module_name}:{imported}") for imported in sorted(names) if not imported.startswith("new_")
-        ]
+        classes = [by_name(f"{module_name}:{imported}") for imported in sorted(names)]
         declarations.write_text("".join(map(_declare_struct, classes)))
 
 
 def _declare_struct(cls: type) -> str:
-    """Declare a Python class with slots as the C struct that it is in memory, which makes its attributes cheap.
-
-    ``new_X(X, ...)`` makes an object of a dataclass from all its fields.
-    """
+    """Declare a Python class with slots as the C struct that it is in memory, which makes its attributes cheap."""
     name = cls.__name__
-    fields = getattr(cls, "__match_args__", ())
     # CPython lays out the slots of base classes first, and those of each class in sorted order.
     slots = [slot for base in reversed(cls.__mro__) for slot in sorted(getattr(base, "__slots__", ()))]
 
     c_members = ", ".join(f"*{slot}" for slot in slots)
-    c_parameters = ", ".join(f"PyObject *{parameter}" for parameter in ("cls", *fields))
-    c_assignments = " ".join(f"made->{field} = Py_NewRef({field});" for field in fields)
-    cython_parameters = ", ".join(f"object {parameter}" for parameter in ("cls", *fields))
     return f"""
 cdef extern from *:
     '''
     typedef struct {{ PyObject_HEAD PyObject {c_members}; }} Raftmon{name};
-    static inline PyObject *raftmon_new_{name}({c_parameters}) {{
-        Raftmon{name} *made = (Raftmon{name} *) PyType_GenericAlloc((PyTypeObject *) cls, 0);
-        if (made) {{ {c_assignments} }}
-        return (PyObject *) made;
-    }}
     '''
     ctypedef class {cls.__module__}.{name} [object Raftmon{name}, check_size error]:
         cdef object {", ".join(slots)}
-    {name} new_{name} "raftmon_new_{name}" ({cython_parameters})
 """
 
 

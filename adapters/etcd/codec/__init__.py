@@ -22,6 +22,7 @@ from raftmon.monitor.raft.codecs.http import IGNORED, Body, HttpTap, IgnoredBody
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import SNAPSHOT_ANSWERED, Channel
+from raftmon.setup.speedups.loader import fastest
 
 _REQUESTS = tuple(
     method + path
@@ -186,9 +187,9 @@ class EtcdConversation:
         channel.source = labels[sender]
         channel.cluster = request.headers.get("x-etcd-cluster-id", "")
         if request.path == "/raft":
-            return PipelineBody(self._out, channel)
+            return fastest(PipelineBody)(self._out, channel)
         self._snapshot = channel
-        return SnapshotBody(self._out, channel)
+        return fastest(SnapshotBody)(self._out, channel)
 
     def on_response(self, response: Response, flow: Flow, mark: int) -> Body:
         """Return the decoder for a response's body: a stream of messages, the member list, or a refusal."""
@@ -222,7 +223,12 @@ class EtcdConversation:
 
         version = response.headers.get("x-server-version", "?")
         self._out.event("stream opened", channel, f"server version {version}", mark)
-        return MsgAppStream(self._out, channel) if stream_kind == "msgapp" else MessageStream(self._out, channel)
+        return self._open_stream(stream_kind, channel, joined=False)
+
+    def _open_stream(self, kind: str, channel: Channel, *, joined: bool) -> Frames:
+        if kind == "msgapp":
+            return fastest(MsgAppStream)(self._out, channel, joined=joined)
+        return fastest(MessageStream)(self._out, channel)
 
     def _guess_body(self, response: Response, flow: Flow) -> Body:
         """Return the body of a response whose request was not seen. Its first chunk shows its type, as after a gap."""
@@ -235,24 +241,22 @@ class EtcdConversation:
 
     def join(self, data: bytes, body: Body | None, flow: Flow) -> tuple[int, Body] | None:
         """See ``Conversation.join``. A stream can be joined at a chunk that begins with a frame, as rules join it."""
-        previous = body if isinstance(body, MsgAppStream | MessageStream) else self._joined
+        previous = body if isinstance(body, fastest(Frames)) and body.kind else self._joined
         for chunk_offset, kind in find_frames(data):
-            if isinstance(previous, MsgAppStream | MessageStream) and previous.kind != kind:
+            if previous is not None and previous.kind != kind:
                 continue  # a stream keeps its kind, so these bytes only look like a frame
             return chunk_offset, self.stream(kind, flow, previous)
         return None
 
     def stream(self, kind: str, flow: Flow, known: Body | None = None) -> Frames:
         """Return a decoder that joins a stream in the middle. If the stream is ``known``, its channel is reused."""
-        if isinstance(known, Frames):
+        if isinstance(known, fastest(Frames)):
             known.finish()
             channel = known.channel
         else:
             channel = self._out.channel(kind, flow, "etcd")
             self._out.directory.place(channel)  # names both ends by their addresses
-        self._joined = (
-            MsgAppStream(self._out, channel, joined=True) if kind == "msgapp" else MessageStream(self._out, channel)
-        )
+        self._joined = self._open_stream(kind, channel, joined=True)
         return self._joined
 
 
@@ -313,7 +317,6 @@ CODEC = Codec(
     signature=rb"\AGET /raft/(probing |stream/(msgapp|message)/)|(?i:\r\nX-Etcd-Cluster-Id:)",
     ordered=frozenset({"message", "msgapp"}),
     answers_last=True,  # from 3.6 on
-    packets="raftmon.adapters.etcd.codec._packets",
     heads="raftmon.adapters.etcd.codec.head_scan:HeadScan",
     variant=Variant(
         acks_match=True,

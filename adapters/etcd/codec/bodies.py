@@ -2,6 +2,8 @@
 
 ``message`` is ``u64 length, raftpb.Message``, repeated. ``msgapp`` (v2) has three frames: 00 is a link heartbeat; 01 is
 AppEntries (count, entries, commit), whose term and previous index are the stream's state; 02 is a complete message.
+
+This file is also compiled where that can be done, with the types in ``_bodies.pxd``.
 """
 
 from __future__ import annotations
@@ -47,6 +49,7 @@ class Frames:
     """Splits a stream of bytes into frames, and buffers the incomplete one."""
 
     __slots__ = ("_held", "_held_mark", "_need", "channel", "out")
+    kind = ""  # the name of the stream whose frames these are, if any
 
     def __init__(self, out: Output, channel: Channel) -> None:
         self.out = out

@@ -9,7 +9,8 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Iterable
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints, fields, read_varint, write_fields
@@ -49,7 +50,7 @@ _CONF_STATE_VOTERS = 1
 _LAST_ENTRY_TYPE = 2  # EntryConfChangeV2
 
 
-class WireMessage(NamedTuple):
+class WireMessage(Struct, gc=False):
     """One raftpb.Message. ``unknown_bytes`` counts the bytes of unknown fields."""
 
     type: int
@@ -57,7 +58,7 @@ class WireMessage(NamedTuple):
     sender: int
     term: int
     log_term: int
-    index: int  # type: ignore[assignment]
+    index: int
     entries: tuple[Entry, ...]
     commit: int
     reject: bool

@@ -320,7 +320,7 @@ def _parse_conf_change(entry_type: int, data: bytes) -> tuple[LoggedOperation, .
 
 
 def may_publish(data: bytes) -> bool:
-    """Whether an entry may publish a member's attributes. ``_packets.pyx`` searches for the same bytes."""
+    """Whether an entry may publish a member's attributes."""
     start = data[:64]
     return b"/members/" in start or b"\xaa\x51" in start
 

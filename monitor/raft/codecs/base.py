@@ -157,7 +157,7 @@ class Codec:
 
     For ``editable`` codecs, ``editor`` names the function that returns the ``MessageRules``. ``heads`` names the class
     that finds the leader from message headers (``HeadScan``). Both are ``module:name``, so that modules are only loaded
-    when needed. ``packets`` is the name of a compiled module that decodes common packets directly.
+    when needed.
 
     ``unit(data)`` is optional, and lets rules act on single messages by splicing. It returns the size of the first unit
     of a stream (a message with its framing), or None if it needs more bytes, and raises Malformed. It must be possible
@@ -210,7 +210,6 @@ class Codec:
     variant: Variant | None = None
     answers_last: bool = False
     editor: str = "raftmon.adapters.etcd.editing.rules:edited_rules"
-    packets: str = ""
     heads: str = ""
     rewriter: UnitRewriter | None = None
     settings: str = ""

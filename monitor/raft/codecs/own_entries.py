@@ -41,7 +41,7 @@ def with_marked_values(codec: Codec) -> Codec:
     def create_taps(output: Output) -> PairTaps:
         return OwnEntries(codec, EntryReader().read_marked, codec.name)(output)
 
-    return replace(codec, taps=create_taps, packets="")  # the compiled decoder has its own reader of entries
+    return replace(codec, taps=create_taps)
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,8 @@ def may_be_majority(group: Group, variant: Variant, term: int, supporters: set[s
     leader = group.voters.elected[term].node
     voters, learners, unknown_changes = group.voters.electorate(term, index)
     # A node whose messages to the leader were not captured may have supported it.
-    unrecorded = {node for node in group.nodes if not group.voters.is_recorded(node, leader)}
+    silent = group.nodes.difference(supporters, (leader,))
+    unrecorded = {node for node in silent if not group.voters.is_recorded(node, leader)}
     in_favour = ((supporters | unrecorded) - learners) | {leader}
     against = voters - in_favour
 
