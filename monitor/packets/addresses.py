@@ -92,7 +92,7 @@ def readdress(data: bytes, addresses: bytes) -> bytes:
     start = IPV4_ADDRESSES.start if is_ipv4 else IPV6_ADDRESSES.start
     end = start + len(addresses)
     old = data[start:end]
-    if old == addresses:
+    if old == addresses or len(old) < len(addresses):  # a rule may have cut the header
         return data
     change = _find_change(old, addresses)
     if change == _NO_CHANGE:

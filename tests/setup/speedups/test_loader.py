@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -143,12 +144,35 @@ def test_a_compilation_that_has_failed_is_not_repeated_after_each_command(backgr
         assert background == []
 
 
+CHECKER = "raftmon.monitor.raft.conformance._checker"
+
+
+def test_a_module_is_compiled_after_those_that_it_cimports():
+    for position, name in enumerate(loader.TWINS):
+        assert set(loader.cimports(name)).isdisjoint(loader.TWINS[position:]), name
+
+
+@pytest.mark.parametrize("changed", ["monitor/raft/_group.pxd", "monitor/raft/evidence.py"])
+def test_a_module_is_outdated_if_a_layout_that_it_relies_on_changes(monkeypatch, changed):
+    before = loader.file_name.__wrapped__(CHECKER)
+    read = Path.read_bytes
+    monkeypatch.setattr(Path, "read_bytes", lambda path: read(path) + b"#" * path.match(changed))
+    assert loader.file_name.__wrapped__(CHECKER) != before
+
+
+@needs_compiler
+def test_a_module_is_not_used_without_one_that_it_cimports(monkeypatch):
+    load = loader.twin
+    assert load(CHECKER) is not None
+    monkeypatch.setattr(loader, "twin", lambda name: None if name.endswith("._group") else load(name))
+    assert load.__wrapped__(CHECKER) is None
+
+
 @needs_compiler
 @pytest.mark.parametrize("name", loader.TWINS)
 def test_each_module_is_compiled_and_loads(name):
     """Otherwise the tests that compare both versions would compare Python with itself."""
-    # Their compiled versions import them, so they come first, as they do in a run.
-    importlib.import_module("raftmon.monitor.recorder.pipe")
+    # Its compiled version imports it, so it comes first, as it does in a run.
     importlib.import_module("raftmon.adapters.etcd.codec.head_scan")
 
     assert loader.twin(name) is not None, "run python -m raftmon.setup.speedups.compiler"
