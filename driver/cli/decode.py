@@ -11,6 +11,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+from raftmon.driver.analysis.messages.omissions import describe_other_requests, sum_other_requests
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
 from raftmon.driver.cli.message_source import add_capture_options, parse_node_names, warn_of_absent_nodes
@@ -80,10 +81,13 @@ def main(arguments: argparse.Namespace) -> int:
     else:
         rate = result["messages"] / seconds if seconds else 0
         print(f"{result['messages']:,} messages from {result['packets']:,} packets in {seconds:.2f} s ({rate:,.0f}/s)")
+        other_bytes = result["foreign_bytes"] + sum_other_requests(result)
         print(
             f"unparsed {result['unparsed_bytes']:,} B, skipped before synchronising {result['skipped_bytes']:,} B, "
-            f"holes {result['hole_bytes']:,} B, not Raft {result['foreign_bytes']:,} B"
+            f"holes {result['hole_bytes']:,} B, not Raft {other_bytes:,} B"
         )
+        if other_requests := describe_other_requests(result):
+            print(other_requests)
         if result["tls_bytes"]:
             print(f"{result['tls_bytes']:,} B are TLS, whose messages raftmon cannot read")
         if arguments.port is not None:

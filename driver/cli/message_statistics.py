@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, TypeVar
 
-from raftmon.driver.analysis.messages.omissions import describe_omissions
+from raftmon.driver.analysis.messages.omissions import describe_omissions, describe_other_requests
 from raftmon.driver.quantities import counted
 from raftmon.driver.wrapping import print_columns, print_wrapped
 from raftmon.monitor.raft.checks import describe_left_out, list_never_at_stake
@@ -35,6 +35,8 @@ def print_statistics(stats: dict[str, Any], *, verbose: bool = False) -> None:
     other_bytes = stats["counters"].get("foreign_bytes", 0) - stats["counters"].get("tls_bytes", 0)
     if other_bytes > 0 and stats["messages"]:  # without any, they may be Raft in a protocol that no codec reads
         print(f"{other_bytes:,} B on other connections between the nodes are not Raft")
+    if other_requests := describe_other_requests(stats["counters"]):
+        print_wrapped(other_requests, indent=2)
     if not stats["finished"]:
         print("the record is still being written, or its run broke off")
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Any, Literal
 
 from raftmon.monitor.packets.link_layer import CapturedPacket
@@ -184,6 +184,7 @@ class Decoder:
             "skipped_bytes": self.taps.skipped,
             "foreign_bytes": self.taps.foreign,
             "tls_bytes": self.taps.tls,
+            "other_requests": {path: asdict(count) for path, count in self.taps.other_requests.items()},
             "left_out_bytes": self.left_out.foreign,
             "hole_bytes": self.streams.hole_bytes,
             "duplicate_bytes": self.streams.duplicate_bytes,

@@ -2,7 +2,7 @@
 
 There are two streams (``message`` and ``msgapp`` v2) in the bodies of GET responses, ``POST /raft`` (the pipeline),
 ``POST /raft/snapshot``, and the small requests that relate ids to nodes. A stream can be joined at a complete chunk
-with a complete, valid frame.
+with a complete, valid frame. Requests that carry no Raft message, such as forwarded keep-alives of leases, are counted.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ import orjson
 from raftmon.adapters.etcd.codec.bodies import Frames, MessageStream, MsgAppStream, PipelineBody, SnapshotBody
 from raftmon.adapters.etcd.codec.raftpb import read_entry, read_message
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
-from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
-from raftmon.monitor.raft.codecs.http import IGNORED, Body, HttpTap, IgnoredBody, Request, Response
+from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps, PathCount
+from raftmon.monitor.raft.codecs.http import IGNORED, Body, CountedBody, HttpTap, IgnoredBody, Request, Response
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import SNAPSHOT_ANSWERED, Channel
@@ -116,6 +116,8 @@ def find_frames(data: bytes) -> list[tuple[int, str]]:
 
 
 _STREAM = re.compile(r"/raft/stream/(msgapp|message)/([0-9a-f]{1,16})$").match
+_CARRIES_RAFT = re.compile(r"/raft(/snapshot|/stream/.*)?").fullmatch
+_PATH_WITHOUT_ID = re.compile(r"(/[A-Za-z]{1,20}){1,3}").match  # /members/promote/ID, for example
 
 
 def _parse_hex_id(text: str | None) -> int:
@@ -128,11 +130,13 @@ def _parse_hex_id(text: str | None) -> int:
 class _MembersBody(IgnoredBody):
     """The body of ``GET /members``, which contains the names of ids."""
 
-    def __init__(self, out: Output) -> None:
+    def __init__(self, out: Output, count: PathCount | None = None) -> None:
         self._out = out
+        self._count = count or PathCount()
         self._held = bytearray()
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
+        self._count.bytes += end - start
         if len(self._held) + end - start <= _MAX_MEMBERS_BYTES:
             self._held += data[start:end]
 
@@ -180,6 +184,10 @@ class EtcdConversation:
         if receiver:
             self._out.directory.seen(receiver, flow.target, flow.target_port)
 
+        if not _CARRIES_RAFT(request.path):
+            count = self._count_header(request.path, request.size)
+            count.requests += 1
+            return CountedBody(count)
         if request.method != "POST" or request.path not in ("/raft", "/raft/snapshot"):
             return IGNORED
         labels = self._out.directory.labels
@@ -200,13 +208,18 @@ class EtcdConversation:
         request = response.request
         if request is None:
             return self._guess_body(response, flow)
-        stream = _STREAM(request.path)
-        if request.path == "/members" and response.status == 200:
-            return _MembersBody(self._out)
+        is_refusal = response.status >= 400 and request.path.startswith("/raft")
+        if not _CARRIES_RAFT(request.path):
+            count = self._count_header(request.path, response.size)
+            if request.path == "/members" and response.status == 200:
+                return _MembersBody(self._out, count)
+            if not is_refusal:
+                return CountedBody(count)
 
         labels = self._out.directory.labels
+        stream = _STREAM(request.path)
         if stream is None:
-            if response.status >= 400 and request.path.startswith("/raft"):
+            if is_refusal:
                 channel = self._out.channel("pipeline" if request.path == "/raft" else "snapshot", flow.reverse, "etcd")
                 channel.source = labels[_parse_hex_id(request.headers.get("x-server-from"))]
                 return _RefusalBody(self._out, channel, response.status, mark)
@@ -229,6 +242,13 @@ class EtcdConversation:
         if kind == "msgapp":
             return fastest(MsgAppStream)(self._out, channel, joined=joined)
         return fastest(MessageStream)(self._out, channel)
+
+    def _count_header(self, path: str, size: int) -> PathCount:
+        """Count the header of a request that is not Raft, or of its response. Return the count of its path."""
+        words = _PATH_WITHOUT_ID(path)
+        count = self._out.taps.find_count(words[0] if words else "/")
+        count.bytes += size
+        return count
 
     def _guess_body(self, response: Response, flow: Flow) -> Body:
         """Return the body of a response whose request was not seen. Its first chunk shows its type, as after a gap."""

@@ -7,6 +7,8 @@ from typing import Any
 
 from raftmon.driver.quantities import counted
 
+_SHOWN_PATHS = 3
+
 
 def describe_omissions(counters: Mapping[str, Any]) -> list[str]:
     """Return a clause for each reason why messages are missing. ``counters`` are the decoder's, from the metadata."""
@@ -27,3 +29,19 @@ def describe_omissions(counters: Mapping[str, Any]) -> list[str]:
     if (size := counters.get("foreign_bytes")) and not counters.get("messages") and not counters.get("tls_bytes"):
         clauses.append(f"{size:,} B are in a protocol that no codec recognized (see --codec)")
     return clauses
+
+
+def describe_other_requests(counters: Mapping[str, Any]) -> str:
+    """Return a sentence on the requests between nodes that are not Raft, with the largest paths. Empty without any."""
+    counts = sorted(counters.get("other_requests", {}).items(), key=lambda item: -item[1]["bytes"])
+    if not counts:
+        return ""
+    shown = [f"{path} {count['bytes']:,} B in {counted(count['requests'], 'request')}" for path, count in counts]
+    if len(shown) > _SHOWN_PATHS:
+        shown[_SHOWN_PATHS:] = [counted(len(shown) - _SHOWN_PATHS, "smaller path")]
+    return f"{sum_other_requests(counters):,} B on the peer port are not Raft: {', '.join(shown)}"
+
+
+def sum_other_requests(counters: Mapping[str, Any]) -> int:
+    """Return the bytes of the requests between nodes that are not Raft, and of their responses."""
+    return sum(count["bytes"] for count in counters.get("other_requests", {}).values())

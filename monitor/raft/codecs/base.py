@@ -28,7 +28,16 @@ MAX_SNIFFED = 4 << 10
 BEGINNING_BYTES = 256
 """The most bytes that ``Codec.kinds_begun`` gets."""
 _MAX_REASON_CHARS = 200
+_MAX_PATHS = 32
 _HTTP2_PREFACE = b"PRI * HTTP/2.0"
+
+
+@dataclass(slots=True)
+class PathCount:
+    """The requests for one path, and the bytes of their headers and bodies, and of their responses'."""
+
+    requests: int = 0
+    bytes: int = 0
 
 
 @dataclass(slots=True)
@@ -39,6 +48,8 @@ class TapCounters:
     - ``skipped``: bytes before a message boundary was found, at the start of the capture or after a hole
     - ``foreign``: bytes of connections that carry another protocol
     - ``tls``: the part of ``foreign`` that is TLS
+    - ``other_requests``: requests that a codec recognized as not Raft, by path. Unlike ``foreign``, they cannot hide a
+      message, so no check considers them
     - ``why``: the first error of a codec's own code, and its source location
     - ``inferences``: what a codec inferred, and the rules that are skipped because it was unsure
     - ``on_frame``: if set, a tap calls it after each frame, with the number of bytes of the segment that follow
@@ -51,6 +62,13 @@ class TapCounters:
     tls: int = 0
     inferences: Inferences = field(default_factory=Inferences)
     on_frame: Callable[[int], None] | None = None
+    other_requests: dict[str, PathCount] = field(default_factory=dict)
+
+    def find_count(self, path: str) -> PathCount:
+        """Return the count of a path in ``other_requests``. Beyond 32 paths, all further ones share ``other``."""
+        if path not in self.other_requests and len(self.other_requests) >= _MAX_PATHS:
+            path = "other"
+        return self.other_requests.setdefault(path, PathCount())
 
     def not_understood(self, size: int, error: Exception) -> None:
         """Count a message of ``size`` bytes for which a codec raised ``error``."""

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
-from raftmon.monitor.raft.codecs.base import Output, PairTaps, TapCounters
+from raftmon.monitor.raft.codecs.base import Output, PairTaps, PathCount, TapCounters
 from raftmon.monitor.raft.codecs.framing import CONTENT_ERRORS
 from raftmon.monitor.raft.codecs.framings import JsonEnd, made_message
 from raftmon.monitor.raft.codecs.protobuf import Malformed
@@ -23,20 +23,22 @@ from raftmon.monitor.raft.message import Channel
 
 @dataclass(slots=True)
 class Request:
-    """A request's header. Field names are in lower case."""
+    """A request's header, which has ``size`` bytes. Field names are in lower case."""
 
     method: str
     path: str
     headers: dict[str, str]
+    size: int = 0
 
 
 @dataclass(slots=True)
 class Response:
-    """A response's header and its request (None if that was not seen)."""
+    """A response's header, which has ``size`` bytes, and its request (None if that was not seen)."""
 
     status: int
     headers: dict[str, str]
     request: Request | None
+    size: int = 0
 
 
 class Body(Protocol):
@@ -66,6 +68,17 @@ class IgnoredBody:
 
 
 IGNORED = IgnoredBody()
+
+
+class CountedBody(IgnoredBody):
+    """Adds the size of a body that does not concern Raft to a count."""
+
+    def __init__(self, count: PathCount) -> None:
+        self._count = count
+
+    def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
+        """Count the bytes."""
+        self._count.bytes += end - start
 
 
 class Conversation(Protocol):
@@ -220,12 +233,13 @@ class HttpTap:
             if colon:
                 headers[name.decode("latin-1").lower()] = value.strip().decode("latin-1")
 
+        size = end + 4 - offset
         if (match := _RESPONSE(start_line + b"\r\n")) is not None:
-            self._begin_response(int(match.group(1)), headers, mark)
+            self._begin_response(int(match.group(1)), headers, size, mark)
         elif (match := _REQUEST(start_line + b"\r\n")) is not None:
             self._requests_here = True
             method, path = match.groups()
-            request = Request(method.decode(), path.decode("latin-1"), headers)
+            request = Request(method.decode(), path.decode("latin-1"), headers, size)
             if len(self.conversation.requests) > _MAX_PIPELINED:
                 self.conversation.requests.clear()
             self.conversation.requests.append(request)
@@ -235,7 +249,7 @@ class HttpTap:
             raise Malformed("neither a request nor a response")
         return end + 4
 
-    def _begin_response(self, status: int, headers: dict[str, str], mark: int) -> None:
+    def _begin_response(self, status: int, headers: dict[str, str], size: int, mark: int) -> None:
         """Pair a response with the oldest open request, and prepare to read its body."""
         requests = self.conversation.requests
         if 100 <= status < 200:  # an interim response: the final one follows
@@ -243,7 +257,7 @@ class HttpTap:
             return
 
         request = requests.popleft() if requests else None
-        self._body = self.conversation.on_response(Response(status, headers, request), self.flow, mark)
+        self._body = self.conversation.on_response(Response(status, headers, request, size), self.flow, mark)
         if status in (204, 304) or (request is not None and request.method == "HEAD"):  # these have no body
             self._state = _HEAD
             self._body.finish()
@@ -331,7 +345,8 @@ class HttpTap:
 
     def hole(self, size: int) -> None:
         """Skip missing bytes. Inside an ignored body of known length they do no harm, else a new start is needed."""
-        if self._state in (_DATA, _LENGTH) and self._left > size and self._body is IGNORED:
+        is_ignored = type(self._body) in (IgnoredBody, CountedBody)
+        if self._state in (_DATA, _LENGTH) and self._left > size and is_ignored:
             self._left -= size
             return
         self.lose()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter
+from itertools import product
 
 import orjson
 import pytest
@@ -326,3 +327,36 @@ def test_a_stream_is_joined_at_a_chunk_that_begins_with_several_empty_appends() 
     wire = Wire(syn=False)
     wire.server(chunk(append_entries([], 9) + append_entries([], 10) + append_entries([entry(5, 21)], 10)))
     assert ([message.index for message in wire.messages], wire.decoder.lost_at_join) == ([20], 2)
+
+
+def _exchange(wire, path, body=b"", answer=b""):
+    request = b"POST %s HTTP/1.1\r\nContent-Length: %d\r\n\r\n%s" % (path, len(body), body)
+    response = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(answer), answer)
+    wire.client(request)
+    wire.server(response)
+    return len(request) + len(response)
+
+
+def test_requests_that_are_not_raft_are_counted_by_path_and_are_not_foreign():
+    wire = Wire()
+    leases = sum(_exchange(wire, b"/leases", b"lease", b"time to live") for _ in range(3))
+    promotions = sum(_exchange(wire, b"/members/promote/%d" % member) for member in (17, 18))
+    members = _exchange(wire, b"/members", answer=b"[]")
+    _exchange(wire, b"/raft", raftpb(8))
+    wire.stream().server(chunk(frame(raftpb(8))))
+
+    counters = wire.decoder.counters()
+    assert counters["other_requests"] == {
+        "/leases": {"requests": 3, "bytes": leases},
+        "/members/promote": {"requests": 2, "bytes": promotions},
+        "/members": {"requests": 1, "bytes": members},
+    }
+    assert (len(wire.messages), counters["foreign_bytes"], wire.decoder.what_is_missing()) == (2, 0, "")
+
+
+def test_the_paths_that_are_counted_have_a_bound():
+    wire = Wire()
+    size = sum(_exchange(wire, b"/leases/" + bytes(letters)) for letters in product(b"abcdefgh", repeat=2))
+    counts = wire.decoder.counters()["other_requests"]
+    assert (len(counts), counts["other"]["requests"]) == (33, 32)
+    assert sum(count["bytes"] for count in counts.values()) == size
