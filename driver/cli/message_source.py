@@ -77,7 +77,8 @@ def add_capture_options(parser: CommandParser, selects: str = "") -> None:
     )
     parser.add(
         "--codec CODEC",
-        "reads the connections of a capture: a codec by name, or your own FILE.py (docs/reference/raft.md); repeatable",
+        "decodes a capture, or a run's packets again: a codec by name, or your own FILE.py (docs/reference/raft.md); "
+        "repeatable",
         many=True,
     )
 
@@ -232,15 +233,19 @@ def open_recording(arguments: argparse.Namespace, *, needs_messages: bool = True
         list_codecs(recording.monitor_config, arguments.codec)  # says what is wrong with --codec in any case
         if names:
             raise InputError(f"--node names the nodes of a capture, and {path} is not one: give a pcap file")
+        has_packets = recording.has_own_messages and recording.folder.packets.exists()
+        if arguments.codec and not has_packets:  # a dry run of rules may still need the codec
+            print(f"raftmon: {path} has no packets, so --codec does not decode its messages again", file=sys.stderr)
+
         if not recording.has_own_messages:
             if arguments.port is not None:
                 raise InputError(
                     f"--port selects connections of a capture: give the capture from which {path} was made"
                 )
+        elif has_packets and (arguments.port is not None or arguments.codec or not recording.database.exists()):
+            recording = stack.enter_context(_decode(recording.folder.packets, recording, arguments))
         elif recording.database.exists() and arguments.port is None:
             _print_missing_newest(recording.folder)
-        elif recording.folder.packets.exists():
-            recording = stack.enter_context(_decode(recording.folder.packets, recording, arguments))
         elif needs_messages or arguments.port is not None:
             raise InputError(_explain_missing_messages(recording.folder))
         else:

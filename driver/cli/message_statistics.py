@@ -12,6 +12,7 @@ from raftmon.driver.wrapping import print_columns, print_wrapped
 from raftmon.monitor.raft.checks import describe_left_out, list_never_at_stake
 from raftmon.monitor.raft.conformance.rules import UNSEEN
 from raftmon.monitor.raft.inferences import describe_doubts, list_doubted
+from raftmon.monitor.raft.message import name_group
 from raftmon.monitor.raft.violations import LIMITS
 from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.numeric_order import sort_numerically
@@ -30,13 +31,13 @@ _KAFKA_INVARIANTS = ("named_leader", "in_sync_leader", "in_sync_complete", "no_c
 def print_statistics(stats: dict[str, Any], *, verbose: bool = False) -> None:
     """Print round trips, lag, losses and a line each about elections and Raft's rules. ``verbose`` adds all details."""
     rate = f", {stats['per_second']:,.0f}/s" if stats["per_second"] else ""
-    print(f"{counted(stats['messages'], 'message')} in {stats['seconds']:.3f} s{rate}")
+    selection = "" if stats["selected_from"] is None else f", selected from {stats['selected_from']:,}"
+    print(f"{counted(stats['messages'], 'message')} in {stats['seconds']:.3f} s{rate}{selection}")
+    if selection and not stats["messages"]:
+        return
     print(f"{stats['bytes']:,} B in messages, without packet headers, TCP's ACKs and other traffic")
-    other_bytes = stats["counters"].get("foreign_bytes", 0) - stats["counters"].get("tls_bytes", 0)
-    if other_bytes > 0 and stats["messages"]:  # without any, they may be Raft in a protocol that no codec reads
-        print(f"{other_bytes:,} B on other connections between the nodes are not Raft")
-    if other_requests := describe_other_requests(stats["counters"]):
-        print_wrapped(other_requests, indent=2)
+    if not selection:
+        _print_other_traffic(stats)
     if not stats["finished"]:
         print("the record is still being written, or its run broke off")
 
@@ -47,10 +48,11 @@ def print_statistics(stats: dict[str, Any], *, verbose: bool = False) -> None:
     for silence in _keep_worst(stats["unanswered"], None if verbose else _SHOWN_SILENCES, itemgetter("seconds")):
         _print_labelled("silent", _describe_silence(silence))
     _print_labelled("losses", _describe_losses(stats["losses"]))
+    whole = "in the whole recording: " if selection else ""
     if omissions := describe_omissions(stats["counters"]):
-        _print_labelled("missing", "; ".join(omissions))
+        _print_labelled("missing", whole + "; ".join(omissions))
     _print_labelled("elections", _summarize_elections(stats["elections"]))
-    _print_labelled("Raft", _summarize_rules(stats))
+    _print_labelled("Raft", whole + _summarize_rules(stats))
     kinds = sorted(stats["kinds"].items(), key=lambda item: -item[1])
     _print_labelled("kinds", ", ".join(f"{kind} {count:,}" for kind, count in kinds) or "none")
     _print_violations(stats["violations"][: None if verbose else _SHOWN_VIOLATIONS])
@@ -62,6 +64,14 @@ def print_statistics(stats: dict[str, Any], *, verbose: bool = False) -> None:
         _print_rules(stats)
     else:
         print("\n-v adds each link's traffic, each election, the nodes' states and each rule.")
+
+
+def _print_other_traffic(stats: dict[str, Any]) -> None:
+    other_bytes = stats["counters"].get("foreign_bytes", 0) - stats["counters"].get("tls_bytes", 0)
+    if other_bytes > 0 and stats["messages"]:  # without any, they may be Raft in a protocol that no codec reads
+        print(f"{other_bytes:,} B on other connections between the nodes are not Raft")
+    if other_requests := describe_other_requests(stats["counters"]):
+        print_wrapped(other_requests, indent=2)
 
 
 def _print_labelled(label: str, text: str) -> None:
@@ -83,7 +93,8 @@ def _print_round_trips(stats: dict[str, Any], limit: int | None) -> None:
     tables = (stats["append_round_trip_ms"], stats["heartbeat_round_trip_ms"])
     links = sort_numerically({link for table in tables for link in table})
     if not links:
-        print("\nround trips are not known: no append or heartbeat has a recorded response")
+        selected = "" if stats["selected_from"] is None else "selected "
+        print(f"\nround trips are not known: no {selected}append or heartbeat has a recorded response")
         return
 
     shown = _keep_worst(links, limit, lambda link: max(table[link]["p99"] for table in tables if link in table))
@@ -97,7 +108,7 @@ def _print_round_trips(stats: dict[str, Any], limit: int | None) -> None:
 def _print_lag(followers: list[dict[str, Any]], limit: int | None) -> None:
     """Print the lag of the ``limit`` followers that were behind for the longest time."""
     if not followers:
-        print("\nfollower lag is not known: the recording has no commit and response with an index")
+        print("\nfollower lag is not known: this time has no commit and response with an index")
         return
 
     shown = _keep_worst(followers, limit, lambda follower: follower["longest_ms"])
@@ -105,7 +116,7 @@ def _print_lag(followers: list[dict[str, Any]], limit: int | None) -> None:
     print(f"\nfollower lag (committed entries not yet acknowledged){selection}")
     rows = [
         [
-            follower["node"] + (f" in group {follower['group']}" if follower["group"] else ""),
+            follower["node"] + name_group(follower["group"], "in"),
             *(f"{follower['entries'][rank]:,}" for rank in _RANKS),
             f"{follower['max_at_s']:.3f} s",
             "removed" if follower["at_end"] is None else f"{follower['at_end']:,}",
@@ -117,7 +128,7 @@ def _print_lag(followers: list[dict[str, Any]], limit: int | None) -> None:
 
 
 def _describe_silence(silence: Mapping[str, Any]) -> str:
-    follower = f"{silence['to']} {silence['group']}".strip()
+    follower = silence["to"] + name_group(silence["group"], "in")
     end = "" if silence["answered_again"] else ", and did not answer again in that term"
     return (
         f"{follower} answered none of {silence['heartbeats']:,} heartbeats from {silence['from']} "
@@ -148,7 +159,8 @@ def _summarize_elections(elections: list[dict[str, Any]]) -> str:
         return f"{len(elections):,}, without a winner" if elections else "none"
     last = won[-1]
     failed = f" ({len(elections) - len(won):,} without a winner)" if len(won) < len(elections) else ""
-    latest = f"{last['winner']} won term {last['term']} at {last['at_s']:.3f} s, in {last['took_ms']:,.1f} ms"
+    term = f"term {last['term']}{name_group(last['group'])}"
+    latest = f"{last['winner']} won {term} at {last['at_s']:.3f} s, in {last['took_ms']:,.1f} ms"
     return f"{len(elections):,}{failed}; {'most recently, ' if len(won) > 1 else ''}{latest}"
 
 
@@ -237,7 +249,7 @@ def _print_elections(elections: list[dict[str, Any]]) -> None:
         took_ms = election["took_ms"]
         result = "no winner" if took_ms is None else f"{election['winner']} leads after {took_ms:,.1f} ms"
         silent = f" for {election['silent_ms']:,.0f} ms" if election["silent_ms"] is not None else ""
-        group = f" of group {election['group']}" if election["group"] else ""
+        group = name_group(election["group"])
         votes = f"votes from {', '.join(election['votes'])}" if election["votes"] else "no recorded votes"
         earliest_s = election["earliest_s"]
         ran = "is a candidate" if earliest_s is None else f"became a candidate at some time since {earliest_s:.3f} s"

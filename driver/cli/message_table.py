@@ -37,7 +37,7 @@ _POSITION = (
     _Column("index", lambda message: str(message["index"]), 5),
     _Column("commit", lambda message: str(message["commit"]), 6),
 )
-_ALL_COLUMNS = (
+_WIDE_COLUMNS = (
     _SECONDS,
     _PACKET,
     _KIND,
@@ -45,6 +45,7 @@ _ALL_COLUMNS = (
     *_POSITION,
     _Column("entries", lambda message: str(message["entries"] or ""), 7),
 )
+_SIZE = _Column("bytes", lambda message: f"{message.get('size') or 0:,}", 6)
 _NARROW_COLUMNS = (
     _SECONDS,
     _KIND,
@@ -101,12 +102,13 @@ def print_table(messages: Iterable[_Message], *, verbose: bool, is_live: bool, i
     sample = [] if is_live else list(islice(remaining, _MEASURED_ROWS))
     columns = terminal_columns()
 
-    layout = _Layout(_ALL_COLUMNS, "  ", sample)
+    wide = (*_WIDE_COLUMNS, _SIZE) if verbose else _WIDE_COLUMNS
+    layout = _Layout(wide, "  ", sample)
     is_narrow = False
     if columns is not None and len(layout.format_heading()) + _DETAIL_WIDTH > columns:
         is_narrow = not verbose
         narrow = (_SECONDS, _PACKET, *_NARROW_COLUMNS[1:]) if is_capture else _NARROW_COLUMNS
-        layout = _Layout(narrow if is_narrow else _ALL_COLUMNS, " ", sample)
+        layout = _Layout(narrow if is_narrow else wide, " ", sample)
 
     def print_row(cells: str, detail: str) -> None:
         if columns is None:

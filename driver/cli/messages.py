@@ -126,7 +126,7 @@ def parser(options: CommandParser) -> None:
     options.add("-v --verbose", "print all columns and all operations of a message; with --stats, all details")
     options.add("--limit N", "print at most this many", int)
     options.add("--follow", "keep printing new messages of a live run")
-    options.add("--stats", "round trips, each follower's lag, losses, elections and Raft's rules")
+    options.add("--stats", "count the selected messages; their round trips, lag, losses and elections; Raft's rules")
     options.add_format(tuple(_PRINTERS), "mermaid is a sequence diagram")
 
 
@@ -163,7 +163,6 @@ def _check_options(arguments: argparse.Namespace) -> None:
         "--follow": arguments.follow,
     }
     given = [option for option, is_given in filters.items() if is_given]
-    bounds = [f"--{name}" for name in ("term", "since", "until", "around") if getattr(arguments, name) is not None]
 
     for name in ("stats", "trace", "follow"):
         if _is_dry_run(arguments) and getattr(arguments, name):
@@ -178,14 +177,14 @@ def _check_options(arguments: argparse.Namespace) -> None:
         raise InputError("--lost and --format mermaid need all messages at once: leave out --follow")
     if arguments.stats and arguments.format not in ("table", "json"):
         raise InputError(f"--stats has no {arguments.format} form: give --format table or json")
-    if arguments.stats and (given or bounds):
-        _print_note(f"--stats covers the complete recording, and ignores {', '.join(given + bounds)}")
+    if arguments.stats and (ignored := [option for option in given if option in ("--limit", "--lost", "--follow")]):
+        _print_note(f"--stats ignores {', '.join(ignored)}")
 
 
 def _print_statistics(recording: Recording, arguments: argparse.Namespace) -> None:
-    # A list of messages does not wait for the import of rich and of the rules of Raft.
-    results = compute_statistics(recording)
-    add_account(results, recording)
+    query = _restrict_to_nodes(_make_query(arguments), read_selected_nodes(arguments, recording))
+    results, extent = compute_statistics(recording, query, _print_note)
+    add_account(results, recording, extent)
     if arguments.format == "json":
         print_json(results)
     else:

@@ -79,6 +79,11 @@ def text_of(raw: bytes) -> str:
     return text if text.isprintable() else "0x" + raw.hex()
 
 
+def name_group(group: str, preposition: str = "of") -> str:
+    """Return the words that follow a term, an entry or a node, such as `` of group 2``. Empty if there is one group."""
+    return f" {preposition} group {group}" if group else ""
+
+
 def spell_as_recorded(key: str) -> str:
     """Return a client's key as ``messages.sqlite`` has it."""
     if key.isprintable():

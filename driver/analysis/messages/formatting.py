@@ -116,7 +116,7 @@ def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
 
     if message["arrival"] == Fate.LOST:
         parts.append("lost")
-    elif message["arrival"] == Fate.LATE:
+    elif message["arrival"] == Fate.LATE and message["late_ms"] >= 1:  # a message that waited in TCP is seen late too
         parts.append(f"arrived {message['late_ms']:,.0f} ms later")
     if message["copies_ms"]:
         parts.append(format_copies(message["copies_ms"]))

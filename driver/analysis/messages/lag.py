@@ -8,6 +8,7 @@ from collections import defaultdict, deque
 from dataclasses import dataclass, field
 from typing import Any
 
+from raftmon.driver.analysis.messages.extent import EVERYTHING, Extent
 from raftmon.driver.analysis.messages.milestones import select_new_entries
 from raftmon.monitor.raft.database.contents import is_from_capture, read_member_names
 from raftmon.monitor.raft.database.query import summary_of
@@ -29,10 +30,14 @@ class _Follower:
 
 
 class _GroupLag:
-    """Follows the commits and acknowledgements of one Raft group. ``links`` are the recorded links; None means all."""
+    """Follows the commits and acknowledgements of one Raft group. ``links`` are the recorded links; None means all.
 
-    def __init__(self, links: set[frozenset[str]] | None) -> None:
+    Nothing is measured before ``since_ns``.
+    """
+
+    def __init__(self, links: set[frozenset[str]] | None, since_ns: int) -> None:
         self._links = links
+        self._since_ns = since_ns
         self.followers: dict[str, _Follower] = {}
         self.removed: set[str] = set()
         self.member_changes: deque[tuple[int, str, str]] = deque()  # (index, node, change)
@@ -61,6 +66,8 @@ class _GroupLag:
             if self._links is not None and frozenset((leader, node)) not in self._links:
                 follower.match = commit  # its acknowledgements are not recorded
                 continue
+            if time_ns < self._since_ns:
+                continue
             lag = self.count_missing(follower)
             follower.lags.append(lag)
             if lag > follower.max_lag:
@@ -84,7 +91,7 @@ class _GroupLag:
     def note_wait(self, follower: _Follower, time_ns: int) -> None:
         """Record for how long the oldest entry that the follower lacks has been committed."""
         oldest = bisect_right(self._commits, follower.match)
-        if oldest < len(self._commits):
+        if oldest < len(self._commits) and time_ns >= self._since_ns:
             follower.longest_wait_ns = max(follower.longest_wait_ns, time_ns - self._commit_times_ns[oldest])
 
     def _apply_member_changes(self, commit: int) -> None:
@@ -106,13 +113,13 @@ def _list_captured_links(connection: sqlite3.Connection) -> set[frozenset[str]] 
     return set(map(frozenset, pairs))
 
 
-def measure_lag(connection: sqlite3.Connection, zero_ns: int) -> list[dict[str, Any]]:
+def measure_lag(connection: sqlite3.Connection, zero_ns: int, extent: Extent = EVERYTHING) -> list[dict[str, Any]]:
     """Return an object per follower and group, with the fields that docs/reference/formats.md lists for ``lag``.
 
     A group whose responses carry no index is left out.
     """
     links = _list_captured_links(connection)
-    groups: dict[str, _GroupLag] = defaultdict(lambda: _GroupLag(links))
+    groups: dict[str, _GroupLag] = defaultdict(lambda: _GroupLag(links, extent.first_ns))
     names = read_member_names(connection)
     for entry in select_new_entries(connection, "conf_change"):
         node = names.get(entry["key"], entry["key"])
@@ -121,7 +128,9 @@ def measure_lag(connection: sqlite3.Connection, zero_ns: int) -> list[dict[str, 
     time_ns = 0
     for time_ns, name, kind, source, target, index, commit in connection.execute(
         "SELECT time_ns, grp, kind, source, target, log_index, commit_index FROM messages "
-        "WHERE kind IN ('MsgApp', 'MsgHeartbeat', 'MsgAppResp') AND NOT reject AND source <> target ORDER BY id"
+        "WHERE kind IN ('MsgApp', 'MsgHeartbeat', 'MsgAppResp') AND NOT reject AND source <> target "
+        "AND +time_ns <= ? ORDER BY id",
+        (extent.last_ns,),
     ):
         if kind != "MsgAppResp":
             groups[name].add_leader_message(time_ns, source, target, commit)
@@ -131,7 +140,7 @@ def measure_lag(connection: sqlite3.Connection, zero_ns: int) -> list[dict[str, 
     results = []
     for name, group in sorted(groups.items()):
         for node, follower in sort_numerically(group.followers.items()):
-            if not follower.lags or not group.has_acknowledgements:
+            if not follower.lags or not group.has_acknowledgements or not extent.has_member(name, node):
                 continue
             is_member = node not in group.removed
             if is_member:

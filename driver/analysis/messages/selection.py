@@ -12,13 +12,20 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.analysis.messages.arrivals import find_arrival
+from raftmon.driver.analysis.messages.extent import EVERYTHING, Extent, find_extent
 from raftmon.driver.analysis.messages.query import MessageQuery
 from raftmon.driver.analysis.messages.reader import MessageReader, read_member_ids
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.trace import WriteTrace
 from raftmon.driver.analysis.messages.unanswered import find_unanswered
 from raftmon.driver.storage.recording import Recording
-from raftmon.monitor.raft.database.contents import is_finished, is_from_capture, list_systems, read_member_names
+from raftmon.monitor.raft.database.contents import (
+    count_messages,
+    is_finished,
+    is_from_capture,
+    list_systems,
+    read_member_names,
+)
 from raftmon.monitor.raft.database.query import (
     Filter,
     merge_by_time,
@@ -125,36 +132,46 @@ def trace_operation(
     return trace, listing.list_steps(trace, reader)
 
 
-def compute_statistics(recording: Recording) -> dict[str, Any]:
-    """Return the statistics of the complete recording, as ``--stats --format json`` prints them."""
-    return statistics(recording.messages, recording.zero_ns) | {
-        "lag": measure_lag(recording.messages, recording.zero_ns),
-        "unanswered": find_unanswered(recording.messages, recording.zero_ns),
-        "losses": _count_losses(recording),
+def compute_statistics(
+    recording: Recording, query: MessageQuery, note: Callable[[str], None]
+) -> tuple[dict[str, Any], Extent]:
+    """Return the statistics of a query's messages, as ``--stats --format json`` prints them, and their extent."""
+    wanted = _validate_query(query, recording, note)
+    is_selection = wanted != Filter()
+    selected = wanted.condition_on_ids(recording.zero_ns)
+    extent = find_extent(recording.messages, selected) if is_selection else EVERYTHING
+    results = statistics(recording.messages, recording.zero_ns, selected) | {
+        "selected_from": count_messages(recording.messages) if is_selection else None,
+        "lag": measure_lag(recording.messages, recording.zero_ns, extent),
+        "unanswered": find_unanswered(recording.messages, recording.zero_ns, extent),
+        "losses": _count_losses(recording, wanted),
         "doubts": read_meta(recording.messages).get("doubts", []),
         "systems": sorted(list_systems(recording.messages)),
         "zero_ns": recording.zero_ns,
         "zero": recording.zero.name,
         "member_ids": read_member_ids(recording.messages),
     }
+    return results, extent
 
 
-def _count_losses(recording: Recording) -> dict[str, Any] | None:
+def _count_losses(recording: Recording, wanted: Filter) -> dict[str, Any] | None:
     """Return how many messages were lost or late. None for a capture, which does not show what was dropped."""
     if is_from_capture(recording.messages):
         return None
-    rows = select_messages(recording.messages, Filter())
+    rows = select_messages(recording.messages, wanted, zero_ns=recording.zero_ns)
     stopped = list(filter(None, map(find_arrival, rows)))
     fates = Counter(arrival.fate for arrival in stopped)
     longest_ns = max((arrival.late_ns for arrival in stopped), default=0)
-    copies, forged = recording.messages.execute(
-        "SELECT TOTAL(json_array_length(copies_ns)), (SELECT TOTAL(delivered) FROM forged) FROM messages"
+    selected = wanted.condition_on_ids(recording.zero_ns)
+    (copies,) = recording.messages.execute(
+        f"SELECT TOTAL(json_array_length(copies_ns)) FROM messages WHERE {selected.sql}", selected.parameters
     ).fetchone()
+    forged = select_forged(recording.messages, wanted, recording.zero_ns)
     return {
         **{fate.value: fates[fate] for fate in Fate},
         "longest_late_ms": round(longest_ns / 1e6, 3),
         "copies": int(copies),
-        "forged": int(forged),
+        "forged": sum(bool(row["delivered"]) for row in forged),
     }
 
 
@@ -167,7 +184,7 @@ def _validate_query(query: MessageQuery, recording: Recording, note: Callable[[s
     if query.where is not None:
         parse_where(query.where, check_name=names.check)
     if query.lost and is_from_capture(recording.messages):
-        raise InputError("--lost needs the monitor's own recording: name a run's folder, without --port")
+        raise InputError("--lost needs the monitor's own recording: name a run's folder, without --port or --codec")
     return _make_filter(query, recording)
 
 

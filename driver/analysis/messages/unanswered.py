@@ -7,6 +7,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import Any
 
+from raftmon.driver.analysis.messages.extent import EVERYTHING, Extent
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _LEAST_NS = 1_000_000_000
@@ -28,7 +29,7 @@ class _Silence:
         return self.last_ns - self.first_ns
 
 
-def find_unanswered(connection: sqlite3.Connection, zero_ns: int) -> list[dict[str, Any]]:
+def find_unanswered(connection: sqlite3.Connection, zero_ns: int, extent: Extent = EVERYTHING) -> list[dict[str, Any]]:
     """Return each link's longest series of unanswered heartbeats, if it lasts a second (docs/reference/formats.md)."""
     current: dict[tuple[str, str, str], _Silence] = {}  # by (group, leader, follower)
     series: dict[tuple[str, str, str], list[_Silence]] = defaultdict(list)
@@ -50,7 +51,11 @@ def find_unanswered(connection: sqlite3.Connection, zero_ns: int) -> list[dict[s
         if silence.heartbeats == _LEAST_HEARTBEATS:
             series[link].append(silence)
 
-    longest = {link: max(silences, key=lambda silence: silence.duration_ns) for link, silences in series.items()}
+    longest = {}
+    for (group, leader, follower), silences in series.items():
+        within = [silence for silence in silences if extent.overlaps(silence.first_ns, silence.last_ns)]
+        if within and extent.has_member(group, leader) and extent.has_member(group, follower):
+            longest[group, leader, follower] = max(within, key=lambda silence: silence.duration_ns)
     return [
         {
             "from": leader,

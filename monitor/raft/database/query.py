@@ -21,6 +21,7 @@ from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _MAX_UNANSWERED = 10_000
+_ALL = SqlCondition("1", {})
 _IF_DELAYED = f"CASE action WHEN '{RuleEffect.DELAY_PACKET}' THEN verdict END"
 MESSAGE_COLUMNS = (
     "m.id, m.time_ns, m.kind, m.source, m.target, m.term, m.log_term, m.log_index, m.commit_index, m.entries, "
@@ -78,6 +79,14 @@ class Filter:
             parameters.update(condition.parameters)
         return SqlCondition(" AND ".join(parts), parameters)
 
+    def condition_on_ids(self, start_ns: int) -> SqlCondition:
+        """Return the filter as a condition for queries of the table ``messages`` alone."""
+        if self == Filter():
+            return _ALL
+        condition = self.condition(start_ns)
+        ids = f"SELECT m.id FROM messages m JOIN channels c ON c.id = m.channel WHERE {condition.sql}"
+        return SqlCondition(f"+id IN ({ids})", condition.parameters)
+
 
 def list_violations_by_time(connection: sqlite3.Connection) -> list[sqlite3.Row]:
     """Return the violations by ``complete_ns``, the time of their latest message. That need not be listed last."""
@@ -116,6 +125,11 @@ def busiest_group(wire: sqlite3.Connection) -> str:
     if named := wire.execute("SELECT value FROM meta WHERE key = 'busiest_group'").fetchone():
         return str(orjson.loads(named[0]))
     return next(iter(list_busiest_groups(wire, limit=1)), "")
+
+
+def is_sharded(wire: sqlite3.Connection) -> bool:
+    """Whether the clients' keys are divided among the Raft groups. Some groups of nats and Kafka serve other ends."""
+    return wire.execute("SELECT 1 FROM meta WHERE key = 'busiest_group'").fetchone() is not None
 
 
 def find_highest_term(wire: sqlite3.Connection) -> int:
@@ -212,32 +226,36 @@ def leader_heard(connection: sqlite3.Connection, group: str, leader: str, term: 
     return row is not None
 
 
-def statistics(connection: sqlite3.Connection, zero_ns: int | None = None) -> dict[str, Any]:
+def statistics(
+    connection: sqlite3.Connection, zero_ns: int | None = None, selected: SqlCondition = _ALL
+) -> dict[str, Any]:
     """Return the results of ``--stats``, with times in ms and rates per second (docs/reference/formats.md).
 
-    Each ``at_s`` counts from ``zero_ns`` on the recording's clock (default: from the first message).
+    Each ``at_s`` counts from ``zero_ns`` on the recording's clock (default: from the first message). Only the messages
+    that are ``selected`` (``Filter.condition_on_ids``) are counted and timed. Their responses need not be selected.
     """
     meta = read_meta(connection)
     counters = meta.get("counters", {})
-    span = connection.execute("SELECT MIN(time_ns), MAX(time_ns), COUNT(*), SUM(size) FROM messages").fetchone()
-    first_ns, last_ns, count, size = span
+    span = f"SELECT MIN(time_ns), MAX(time_ns), COUNT(*), SUM(size) FROM messages WHERE {selected.sql}"
+    first_ns, last_ns, count, size = connection.execute(span, selected.parameters).fetchone()
+    kinds = f"SELECT kind, COUNT(*) FROM messages WHERE {selected.sql} GROUP BY 1 ORDER BY 1"
     seconds = ((last_ns or 0) - (first_ns or 0)) / 1e9
-    start_ns = (first_ns or 0) if zero_ns is None else zero_ns
+    start_ns = first_time(connection) if zero_ns is None else zero_ns
 
     return {
-        "kinds": dict(map(tuple, connection.execute("SELECT kind, COUNT(*) FROM messages GROUP BY 1 ORDER BY 1"))),
+        "kinds": dict(map(tuple, connection.execute(kinds, selected.parameters))),
         "messages": count,
         "bytes": size or 0,
         "seconds": round(seconds, 6),
         "per_second": round(count / seconds, 3) if seconds else None,
-        "puts": _count_puts(connection, meta.get("effects", {})),
+        "puts": _count_puts(connection, meta.get("effects", {}), selected),
         "unparsed_bytes": counters.get("unparsed_bytes", 0),
         "counters": counters,
         "finished": bool(meta.get("finished")),
-        "links": _count_by_link(connection, seconds),
-        "heartbeat_interval_ms": _heartbeat_intervals(connection),
-        "append_round_trip_ms": _append_round_trips(connection),
-        "heartbeat_round_trip_ms": _heartbeat_round_trips(connection),
+        "links": _count_by_link(connection, seconds, selected),
+        "heartbeat_interval_ms": _heartbeat_intervals(connection, selected),
+        "append_round_trip_ms": _append_round_trips(connection, selected),
+        "heartbeat_round_trip_ms": _heartbeat_round_trips(connection, selected),
         "nodes": _list_state_changes(connection, start_ns),
         "violations": _list_violations(connection),
         "invariants": meta.get("invariants", {}),
@@ -245,30 +263,32 @@ def statistics(connection: sqlite3.Connection, zero_ns: int | None = None) -> di
     }
 
 
-def _count_puts(connection: sqlite3.Connection, effects: Mapping[str, str]) -> int:
+def _count_puts(connection: sqlite3.Connection, effects: Mapping[str, str], selected: SqlCondition) -> int:
     """Return the number of distinct puts in the log. ``effects`` are those of operations, by name.
 
     Entries with one index may put a key several times. A conditional operation without a value is a delete.
     """
     writing = {"put", "txn_put", *(name for name, effect in effects.items() if effect == WRITE)}
     conditional = {name for name, effect in effects.items() if effect == CONDITIONAL} - writing
-    writing_marks = ", ".join("?" * len(writing))
-    conditional_marks = ", ".join("?" * len(conditional))
     query = f"""
         SELECT COUNT(*) FROM (
             SELECT DISTINCT COALESCE(request_id, log_index), key, value FROM entries
-            WHERE log_index > 0
-                AND (operation IN ({writing_marks}) OR (value_size > 0 AND operation IN ({conditional_marks})))
+            WHERE log_index > 0 AND message IN (SELECT id FROM messages WHERE entries > 0 AND {selected.sql}) AND (
+                operation IN (SELECT value FROM json_each(:writing))
+                OR value_size > 0 AND operation IN (SELECT value FROM json_each(:conditional))
+            )
         )
     """
-    return int(connection.execute(query, (*writing, *conditional)).fetchone()[0])
+    names = {"writing": orjson.dumps(list(writing)).decode(), "conditional": orjson.dumps(list(conditional)).decode()}
+    return int(connection.execute(query, selected.parameters | names).fetchone()[0])
 
 
-def _count_by_link(connection: sqlite3.Connection, seconds: float) -> list[dict[str, Any]]:
+def _count_by_link(connection: sqlite3.Connection, seconds: float, selected: SqlCondition) -> list[dict[str, Any]]:
     """Return the number, bytes and rate of messages for each sender, receiver and kind."""
     rows = connection.execute(
         'SELECT source AS "from", target AS "to", kind, COUNT(*) AS messages, SUM(size) AS bytes FROM messages '
-        "GROUP BY 1, 2, 3"
+        f"WHERE {selected.sql} GROUP BY 1, 2, 3",
+        selected.parameters,
     )
     counts = {(row["from"], row["to"], row["kind"]): dict(row) for row in rows}
     for count in counts.values():
@@ -300,14 +320,17 @@ def _summarise_by_link(times_ms: Iterable[tuple[str, float]]) -> dict[str, Any]:
     return {link: summary_of(values) for link, values in sort_numerically(times_by_link.items())}
 
 
-def _heartbeat_intervals(connection: sqlite3.Connection) -> dict[str, Any]:
+def _heartbeat_intervals(connection: sqlite3.Connection, selected: SqlCondition) -> dict[str, Any]:
     """Return the ms between a leader's heartbeats to a follower in a term, per link, except those of reads."""
     rows = connection.execute(
-        "SELECT source, target, time_ns - LAG(time_ns) OVER (PARTITION BY source, target, term, grp ORDER BY id) "
-        "FROM messages WHERE kind = 'MsgHeartbeat' AND context IS NULL"
+        "SELECT source, target, time_ns - LAG(time_ns) OVER (PARTITION BY source, target, term, grp ORDER BY id), "
+        f"{selected.sql} FROM messages WHERE kind = 'MsgHeartbeat' AND context IS NULL",
+        selected.parameters,
     )
     return _summarise_by_link(
-        (_name_link(source, target), gap_ns / 1e6) for source, target, gap_ns in rows if gap_ns is not None
+        (_name_link(source, target), gap_ns / 1e6)
+        for source, target, gap_ns, is_selected in rows
+        if is_selected and gap_ns is not None
     )
 
 
@@ -316,7 +339,7 @@ def _read_delay_ms(verdict: str | None) -> float:
     return parse_treatment(verdict).delay_ms if verdict else 0.0
 
 
-def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
+def _append_round_trips(connection: sqlite3.Connection, selected: SqlCondition) -> dict[str, Any]:
     """Return the time from an append with entries to the first response that covers its last entry, per link, in ms.
 
     Appends on a closed stream are left out: their responses, if any, come after a restart or a partition.
@@ -326,7 +349,9 @@ def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
     times: list[tuple[str, float]] = []
     for time_ns, kind, source, target, index, last_index, group, channel, verdict in connection.execute(
         f"SELECT time_ns, kind, source, target, log_index, last_index, grp, channel, {_IF_DELAYED} FROM messages WHERE "
-        "(kind = 'MsgApp' AND entries > 0) OR (kind = 'MsgAppResp' AND reject = 0) OR kind = 'MsgSnap' ORDER BY id"
+        f"(kind = 'MsgApp' AND entries > 0 AND {selected.sql}) OR (kind = 'MsgAppResp' AND reject = 0) "
+        "OR kind = 'MsgSnap' ORDER BY id",
+        selected.parameters,
     ):
         if kind == "MsgSnap":  # earlier appends are not needed any more
             waiting.pop((source, target, group), None)
@@ -349,13 +374,14 @@ def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
     return _summarise_by_link(times)
 
 
-def _heartbeat_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
+def _heartbeat_round_trips(connection: sqlite3.Connection, selected: SqlCondition) -> dict[str, Any]:
     """Return the time from the oldest unanswered heartbeat to the response with its context, per link, in ms."""
     sent_ns: dict[tuple[Any, ...], int] = {}  # by (leader, follower, context, group)
     times: list[tuple[str, float]] = []
     for time_ns, kind, source, target, context, group, verdict in connection.execute(
         f"SELECT time_ns, kind, source, target, context, grp, {_IF_DELAYED} FROM messages "
-        "WHERE kind IN ('MsgHeartbeat', 'MsgHeartbeatResp') ORDER BY id"
+        f"WHERE (kind = 'MsgHeartbeat' AND {selected.sql}) OR kind = 'MsgHeartbeatResp' ORDER BY id",
+        selected.parameters,
     ):
         if kind == "MsgHeartbeat":
             sent_ns.setdefault((source, target, context, group), time_ns)

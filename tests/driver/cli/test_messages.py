@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.analysis.messages.formatting import format_context
+from raftmon.driver.analysis.messages.formatting import format_context, format_detail
 from raftmon.driver.analysis.report.inspection import build_inspection
 from raftmon.driver.cli import main
 from raftmon.driver.cli.message_statistics import print_statistics
@@ -177,6 +177,30 @@ def test_statistics_have_the_traffic_that_is_not_raft(tls_bytes, is_printed, run
     stats["counters"] |= {"foreign_bytes": 11_600, "tls_bytes": tls_bytes}
     print_statistics(stats)
     assert ("11,600 B on other connections between the nodes are not Raft" in capsys.readouterr().out) == is_printed
+
+
+def test_statistics_have_the_largest_paths_of_requests_that_are_not_raft(run, capsys):
+    stats = json.loads(_call_json(run, "--stats"))
+    sizes = {"/version": 10, "/leases": 9000, "/members": 20, "/raft/probing": 300}
+    stats["counters"]["other_requests"] = {path: {"requests": 2, "bytes": size} for path, size in sizes.items()}
+    print_statistics(stats)
+    assert (
+        "9,330 B on the peer port are not Raft: /leases 9,000 B in 2 requests, /raft/probing 300 B in 2 requests, "
+        "/members 20 B in 2 requests, 1 smaller path"
+    ) in " ".join(capsys.readouterr().out.split())
+
+
+def test_all_columns_include_the_size(run, capsys):
+    (vote,) = json.loads(_call_json(run, "--kind", "MsgVote", "--limit", "1"))
+    assert main(["messages", str(run), "--kind", "MsgVote", "--limit", "1", "-v"]) == 0
+    heading, row = capsys.readouterr().out.splitlines()
+    assert row[: heading.index("bytes") + len("bytes")].split()[-1] == str(vote["size"])
+
+
+@pytest.mark.parametrize(("late_ms", "is_told"), [(0.2, False), (3.0, True)])
+def test_a_message_that_was_late_by_nothing_has_no_mark(run, late_ms, is_told):
+    (vote,) = json.loads(_call_json(run, "--kind", "MsgVote", "--limit", "1"))
+    assert ("ms later" in format_detail(vote | {"arrival": "late", "late_ms": late_ms})) == is_told
 
 
 def test_a_wrong_expression_is_status_64_with_its_column(run: Path, capsys: pytest.CaptureFixture[str]) -> None:

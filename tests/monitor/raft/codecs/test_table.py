@@ -13,6 +13,7 @@ import pytest
 
 from raftmon import codecs as public
 from raftmon.driver.cli import main
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, Output, PairTaps, guess
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.codecs.table import BUILT_IN, all_codecs, codec_from, codec_of
@@ -267,3 +268,18 @@ def test_an_adapter_names_the_codec_of_its_nodes() -> None:
     assert etcd.name == "etcd", "a codec that knows the system comes first"
     with pytest.raises(InputError, match="the adapter my-store has speaks = 'paxos', which names no codec: there are"):
         codec_of("my-store", BUILT_IN, speaks="paxos")
+
+
+def test_the_packets_of_a_run_are_decoded_again_with_a_given_codec(mine, tmp_path, capsys):
+    run = RunFolder.create(tmp_path, "run")
+    assert main(["decode", str(capture(run.packets)), "-o", str(run.messages)]) == 0
+
+    def list_kinds(source, *words):
+        capsys.readouterr()
+        assert main(["messages", str(source), "--format", "json", *words]) == 0
+        output = capsys.readouterr()
+        return [one["kind"] for one in json.loads(output.out)], "--codec does not decode" in output.err
+
+    assert list_kinds(run.path) == ([], False)
+    assert list_kinds(run.path, "--codec", str(mine)) == (["MsgVote", "MsgApp"], False)
+    assert list_kinds(run.messages, "--codec", str(mine)) == ([], True)
