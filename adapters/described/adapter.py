@@ -44,6 +44,7 @@ _PROBE_S = 2.0
 _LONGEST_PROBE_S = 4.0
 _LIBRARY_TRAITS = {
     "etcd": RaftTraits(later_term_resets_timer=True),
+    "dragonboat": RaftTraits(refuses_silently=True),
     "hashicorp-raft": RaftTraits(
         election_timeout_s=(0.15, 3.0), check_quorum=True, leader_stickiness=True, append_entries=64
     ),

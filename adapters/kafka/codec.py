@@ -250,6 +250,7 @@ class KafkaTap(LengthPrefixedTap):
 
     peer: KafkaTap
     codec = "kafka"
+    _groups_are_shards = False  # one has the cluster's metadata
     channel_name = "quorum"
     decode = staticmethod(bytes)
 

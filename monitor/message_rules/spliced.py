@@ -261,11 +261,12 @@ class SplicedRules(SplicingRules):
         return UnitFate(lost=True)
 
     def _evaluate_rules(self, direction: EditedDirection, unit: bytes) -> UnitFate:
-        """Decode a unit, and carry out the first decision on one of its messages. By default the unit passes."""
+        """Decode a unit, and carry out the decisions on its messages. By default the unit passes."""
         self._current_unit = direction, unit
         self._heads = []
         try:
             heads = self._read_heads(direction.read(unit), direction.bytes_to_end)
+            parts = self._split(unit, len(heads))
         except Exception as error:  # an error in a user's codec: the message passes, and the stream stays complete
             self.failed(error)
             return UnitFate()
@@ -278,7 +279,31 @@ class SplicedRules(SplicingRules):
             return UnitFate(lost=True)
         if not heads and direction.dropped and unit.isspace():  # the end of that message's line
             return UnitFate(lost=True)
+        return self._decide_parts(direction, parts, heads) if parts else self._decide_whole(direction, unit, heads)
 
+    def _split(self, unit: bytes, messages: int) -> Sequence[bytes]:
+        """Return the result of ``Codec.split``, or nothing if the unit stays whole. Raises Malformed."""
+        if messages < 2 or self.codec.split is None or self.codec.in_order:
+            return ()
+        parts = self.codec.split(unit)
+        if len(parts) < messages:
+            raise Malformed(f"split returned {len(parts)} units for {messages} messages")
+        return parts
+
+    def _decide_parts(self, direction: EditedDirection, parts: Sequence[bytes], heads: list[MessageHead]) -> UnitFate:
+        """Give each message of a unit its own fate. If all pass, the unit keeps its bytes."""
+        fates = [self._decide_whole(direction, part, [head]) for part, head in zip(parts, heads, strict=False)]
+        if all(fate == UnitFate() for fate in fates):
+            return UnitFate()
+        remaining = [
+            fate.instead if fate.lost else part * (1 + fate.copies) for part, fate in zip(parts, fates, strict=False)
+        ]
+        return UnitFate(lost=True, instead=b"".join([*remaining, *parts[len(heads) :]]))
+
+    def _decide_whole(self, direction: EditedDirection, unit: bytes, heads: list[MessageHead]) -> UnitFate:
+        """Carry out the first decision on one of a unit's messages. The others share its fate."""
+        self._current_unit = direction, unit
+        self._heads = heads
         for head in heads:
             decision = self._ask(direction.link, head)
             if decision is None:

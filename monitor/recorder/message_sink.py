@@ -187,7 +187,8 @@ class MessageRecord:
             self.decoder.look_for_missing_ends()  # a gap withdraws only the violations shortly before it is noticed
         self._report_missing_bytes()
         self.store.add_states(time_ns, self.checks.tracker)
-        if GROUPS in self.decoder.taps.inferences.facts:
+        taps = self.decoder.taps
+        if GROUPS in taps.inferences.facts or (taps.names_shards and len(self.checks.tracker.groups) > 1):
             self._store_busiest_group()
 
     def _store_busiest_group(self) -> None:

@@ -77,9 +77,9 @@ def servers_of(text: str | None) -> tuple[str | None, dict[str, str]]:
 
 FOLDERS = (
     "etcd", "pysyncobj", "nats", "zookeeper", "ovsdb", "hashicorp", "consul", "dqlite", "rabbitmq", "kafka", "redis",
-    "galera", "antietcd", "maelstrom", "memory",
+    "galera", "antietcd", "maelstrom", "memory", "dragonboat",
 )  # fmt: skip
-"""The folders of ``adapters/`` that contain a system, in the order of ``raftmon list systems``."""
+"""The folders of ``adapters/`` that contain a system or a codec, in the order of ``raftmon list systems``."""
 
 
 def by_name(place: str) -> Any:

@@ -50,6 +50,7 @@ class TapCounters:
     - ``tls``: the part of ``foreign`` that is TLS
     - ``other_requests``: requests that a codec recognized as not Raft, by path. Unlike ``foreign``, they cannot hide a
       message, so no check considers them
+    - ``names_shards``: whether a codec has named a group, in a protocol whose groups divide the clients' keys
     - ``why``: the first error of a codec's own code, and its source location
     - ``inferences``: what a codec inferred, and the rules that are skipped because it was unsure
     - ``on_frame``: if set, a tap calls it after each frame, with the number of bytes of the segment that follow
@@ -63,6 +64,7 @@ class TapCounters:
     inferences: Inferences = field(default_factory=Inferences)
     on_frame: Callable[[int], None] | None = None
     other_requests: dict[str, PathCount] = field(default_factory=dict)
+    names_shards: bool = False
 
     def find_count(self, path: str) -> PathCount:
         """Return the count of a path in ``other_requests``. Beyond 32 paths, all further ones share ``other``."""
@@ -184,6 +186,9 @@ class Codec:
     - ``unit_begins(segment)``: whether a segment from the middle begins with a unit (default: ``begins``)
     - ``kinds_begun(start)``: the kinds that the messages of a unit can have, given up to 256 of its first bytes, or
       None if it cannot tell. If no rule matches these kinds, a large unit passes as it comes
+    - ``split(unit)``: for a unit with several messages, returns one unit for each of them, in their order, and then
+      any units without a message. Without it, all messages of a unit share the fate of the first that a rule matches.
+      It cannot be combined with ``in_order``
     - ``refuses``: why an action on messages is impossible, by the action's keyword, as the second half of a sentence
     - ``in_order``: units cannot overtake each other. A delayed or held unit holds back all units after it
     - ``instead_of(unit)``: returns a replacement for a dropped unit, for protocols in which the receiver must get
@@ -236,6 +241,7 @@ class Codec:
     signature: bytes = b""
     kinds_begun: Callable[[bytes], Collection[str] | None] | None = None
     group: str = ""
+    split: Callable[[bytes], Sequence[bytes]] | None = None
 
     @property
     def takes_rules(self) -> bool:

@@ -114,6 +114,7 @@ class CodecTap(FramedTap):
     dials: bool | None = None
     rule_unit: ResumableUnit | None = None  # the result of ``unit_of``, if a message has several parts
     channel_name = "peer"
+    _groups_are_shards = True  # False if some groups carry no writes of clients
 
     def __init__(self, out: Output, flow: Flow, *, joined: bool) -> None:
         super().__init__(out, out.channel(self.channel_name, flow, self.codec), joined=joined)
@@ -131,6 +132,8 @@ class CodecTap(FramedTap):
 
         Raises Malformed for an invalid number, so that another program's traffic is not mistaken for Raft messages.
         """
+        if self._groups_are_shards and fields.get("group"):
+            self.out.taps.names_shards = True
         self.out.message(made_message(self.out, self.channel, kind, raw, first, mark, **fields))
 
     def read(self, content: Any, raw: bytes, first: int, mark: int) -> None:

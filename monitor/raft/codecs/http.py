@@ -410,6 +410,8 @@ class Calls:
 
     def emit(self, channel: Channel, kind: str, raw: bytes, first: int, mark: int, **fields: Any) -> None:
         """Pass a message to the output. ``fields`` are RaftMessage fields, which default to zero or empty."""
+        if fields.get("group"):
+            self.out.taps.names_shards = True
         self.out.message(made_message(self.out, channel, kind, raw, first, mark, **fields))
 
     def understood(self, read: Any, raw: bytes, *arguments: Any) -> None:

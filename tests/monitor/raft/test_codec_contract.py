@@ -23,6 +23,7 @@ CAPTURES = {
     "dqlite": "dqlite-1.11.5",
     "zookeeper": "zookeeper-3.9.3",
     "ovsdb": "ovsdb-3.1.0",
+    "dragonboat": "dragonboat-4",
 }
 
 
