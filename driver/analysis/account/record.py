@@ -24,6 +24,7 @@ MOMENT_NS = 100_000_000
 """Bounds that are closer than this are stated as one time."""
 TRIPS_PER_CALL = 10
 """Over links, in a healthy cluster. A follower's read takes six, and four more if it waits for the read before it."""
+_LEAST_VACANCY_NS = 500_000_000
 _CLOCKS_NS = 1_000_000  # between the capture's times and those of the rules
 
 
@@ -232,6 +233,26 @@ class RaftAccount:
     waits_ns: dict[int, int] = field(default_factory=dict)  # see ``SendBacklog``
     tenures: Sequence[Tenure] = ()  # of ``group``
     bursts: Sequence[Burst] = ()  # of ``group``
+    vacancies: Sequence[tuple[int, int]] = ()  # in which ``group`` held elections, and had no leader
+    others: Sequence[RaftAccount] = ()  # the same account for each other group that has ``vacancies``
+    has_several_groups: bool = False
+
+    def measure_vacancy_ns(self, since_ns: int, until_ns: int) -> int:
+        """Return the length of the longest of ``vacancies`` within a period, or 0."""
+        shared_ns = (min(stop_ns, until_ns) - max(start_ns, since_ns) for start_ns, stop_ns in self.vacancies)
+        return max([0, *shared_ns])
+
+    def find_leaderless_group(self, since_ns: int, until_ns: int) -> RaftAccount | None:
+        """Return the account of the group that was longest without a leader in a period, or None.
+
+        A group that is stuck is never the busiest. Every group lacks a leader for a moment when it is created or moved.
+        """
+        longest = max([self, *self.others], key=lambda raft: raft.measure_vacancy_ns(since_ns, until_ns))
+        return longest if longest.measure_vacancy_ns(since_ns, until_ns) >= _LEAST_VACANCY_NS else None
+
+    def select_group(self, group: str) -> RaftAccount:
+        """Return the account of one of ``others``, or else this one."""
+        return next((raft for raft in self.others if raft.group == group), self)
 
     @property
     def leaders(self) -> list[RoleChange]:
@@ -241,8 +262,9 @@ class RaftAccount:
 
     @cached_property
     def silent_candidacies(self) -> dict[int, RoleChange]:
-        """The roles that nodes took because they heard no leader, by their time."""
-        return {each.latest_ns: each for each in self.roles if each.reason is Reason.SILENCE}
+        """The roles that nodes of ``group`` took because they heard no leader, by their time."""
+        own = (role for role in self.roles if role.group == self.group)
+        return {role.latest_ns: role for role in own if role.reason is Reason.SILENCE}
 
     def list_known_roles(self) -> Iterator[KnownRole]:
         """Yield the roles of each node in turn. Between the bounds of a change, its role is unknown."""
@@ -275,8 +297,9 @@ class RaftAccount:
         return self.tenures[position - 1] if position else None
 
     def select_elections(self, since_ns: int, until_ns: int) -> Iterator[DatedElection]:
-        """Yield the elections that began in a period."""
-        return select_between(self.elections, since_ns, until_ns, key=lambda each: each.start_ns)
+        """Yield the elections of ``group`` that began in a period."""
+        within = select_between(self.elections, since_ns, until_ns, key=lambda each: each.start_ns)
+        return (election for election in within if election.candidacy.group == self.group)
 
     def find_end(self, leadership: RoleChange) -> RoleChange | None:
         """Return the change that ended a leadership, or None."""

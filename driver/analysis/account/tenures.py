@@ -29,6 +29,16 @@ def list_tenures(traffic: GroupTraffic, raft: RaftAccount) -> Iterator[Tenure]:
         yield Tenure(leader.node, leader.term, leader.latest_ns, stop_ns, voters, end, leader.packet or 0, earliest_ns)
 
 
+def list_vacancies(traffic: GroupTraffic, tenures: Sequence[Tenure]) -> Iterator[tuple[int, int]]:
+    """Yield the times around the tenures in which a node asked for votes. They end with the group's last message."""
+    starts_ns = [traffic.bursts[0].seen_ns, *(tenure.stop_ns for tenure in tenures)]
+    stops_ns = [*(tenure.start_ns for tenure in tenures), traffic.bursts[-1].last_seen_ns]
+    for start_ns, stop_ns in zip(starts_ns, stops_ns, strict=True):
+        meanwhile = walk_forward(traffic.bursts, start_ns, stop_ns + 1)
+        if any(burst.kind in ("MsgVote", "MsgPreVote") for burst in meanwhile):
+            yield start_ns, stop_ns
+
+
 def list_reported_tenures(
     log: RunLog, members: Collection[str], outages: Sequence[tuple[int, int]]
 ) -> Iterator[Tenure]:

@@ -43,7 +43,7 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation
 from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL
 from raftmon.monitor.raft.database.contents import count_messages, count_senders, list_leaders
-from raftmon.monitor.raft.database.query import list_busiest_groups, list_violations_by_time, read_meta
+from raftmon.monitor.raft.database.query import is_sharded, list_busiest_groups, list_violations_by_time, read_meta
 from raftmon.monitor.raft.inferences import PARTIAL_ACKS, list_doubted
 from raftmon.monitor.raft.message import spell_as_recorded
 from raftmon.monitor.raft.violations import INVARIANTS
@@ -102,7 +102,7 @@ def collect(
     rule = violation.get("invariant")
     group, operations = _find_group(wire, involved[:MOST_OPERATIONS])
     shard = ""
-    if wire is not None and "busiest_group" in read_meta(wire):
+    if wire is not None and is_sharded(wire):
         if violation:
             group = RecordedGroup(wire, wire.execute(_GROUP_OF_VIOLATION, (violation["sentence"],)).fetchone()[0])
         elif group is not None and any(operation.entries for operation in operations):

@@ -16,24 +16,23 @@ from raftmon.driver.analysis.incidents.obstacles import (
     PeriodIndex,
     Strength,
     TimedFact,
+    add_slow,
     cite,
     find_culprits,
     find_strongest,
     list_causes,
+    select_slow,
 )
 from raftmon.driver.analysis.incidents.recovery import cite_victory
 from raftmon.driver.analysis.messages.links import SEVERE_NS
 from raftmon.driver.histories.operation import NEVER
-from raftmon.driver.quantities import counted, enumerate_nodes, enumerated
+from raftmon.driver.quantities import counted, enumerate_nodes
 from raftmon.driver.storage.incidents import PhaseKind
 from raftmon.setup.util.events import Status
 from raftmon.setup.util.mechanisms import Mechanism
 
 _CAMPAIGNS = ("MsgPreVote", "MsgVote")
 _VOTES = ("MsgPreVoteResp", "MsgVoteResp")
-# A candidate and a voter each write and sync, and these four waits must fit into the shortest election timeout,
-# which is usually half of the longest.
-_WAITS_PER_TIMEOUT = 8
 
 
 def list_failovers(account: Account, packets: Packets, acts: PeriodIndex[Obstacle]) -> Iterator[Obstacle]:
@@ -42,7 +41,8 @@ def list_failovers(account: Account, packets: Packets, acts: PeriodIndex[Obstacl
     ``acts`` has what faults and rules did, and the backoffs after them.
     """
     raft = account.raft
-    victories = {(each.victory.node, each.victory.latest_ns): each for each in raft.elections if each.victory}
+    won = (each for each in raft.elections if each.candidacy.group == raft.group)
+    victories = {(each.victory.node, each.victory.latest_ns): each for each in won if each.victory}
     for old, new in itertools.zip_longest(raft.tenures, raft.tenures[1:]):
         if old.stop_ns < NEVER:
             election = victories.get((new.node, new.start_ns)) if new else None
@@ -132,27 +132,12 @@ class _Failover:
         return None
 
     def _add_slow_voters(self, phase: Obstacle, candidates: Sequence[str | None]) -> Obstacle:
-        """Add the faults inside nodes, such as a slow disk, that a candidate could not avoid during a phase.
-
-        They leave no message. One is a cause if its waits are known to be comparable to the election timeout. If its
-        waits are not known, the text only says that it was in force.
-        """
-        least_ns = self._account.election_timeout_s * 1e9 / _WAITS_PER_TIMEOUT
-        slow = []
-        for act in self._acts.select(phase.start_ns, phase.stop_ns):
-            shared_ns = min(act.stop_ns, phase.stop_ns) - max(act.start_ns, phase.start_ns)
-            if act.wait_ns is not None and not 0 < act.wait_ns < least_ns and shared_ns >= OUTAGE_NS:
-                slow.append(act)
+        """Add the faults inside nodes, such as a slow disk, that a candidate could not avoid during a phase."""
+        slow = select_slow(self._acts, phase, self._account.election_timeout_s)
         obstacles = [*self._select_blocks(phase.start_ns, phase.start_ns), *slow]
         voters = self._account.list_voters(phase.start_ns)
         culprits = [culprit for node in candidates for culprit in find_culprits(obstacles, None, node, voters)]
-        needed = [act for act in slow if act in culprits]
-
-        if names := list_causes(act for act in needed if act.wait_ns):
-            return phase._replace(text=f"{phase.text}, under {enumerated(names)}", causes=(*phase.causes, *names))
-        if names := list_causes(act for act in needed if act.causes != phase.causes):
-            return phase._replace(text=f"{phase.text}, with {enumerated(names)} in force")
-        return phase
+        return add_slow(phase, [act for act in slow if act in culprits])
 
     def _describe_unseen_election(self, *, has_timeout: bool) -> str:
         old, new = self._old, self._new
@@ -185,17 +170,26 @@ class _Failover:
         """Return the first vote request of each round, except those of candidates that could reach no majority."""
         campaigns = []
         last: dict[str, Burst] = {}
+        counted_nodes: set[str] = set()  # the nodes whose last round is among the campaigns
         for burst in walk_forward(self._raft.bursts, self._old.stop_ns, until_ns):
             if burst.kind not in _CAMPAIGNS or burst.has_waited:
                 continue
             before, last[burst.source] = last.get(burst.source), burst
+            if before is not None and (before.kind, burst.kind) == ("MsgPreVote", "MsgVote"):
+                # A majority has granted the pre-vote. If that round looked hopeless, its requests arrived after a heal.
+                if burst.source not in counted_nodes:
+                    campaigns.append(burst)
+                    counted_nodes.add(burst.source)
+                continue
             if before is not None:
-                is_second_half = burst.kind == "MsgVote" and (before.kind == "MsgPreVote" or before.term == burst.term)
-                if is_second_half or burst.seen_ns - before.seen_ns <= MOMENT_NS:
+                is_repeated = burst.kind == "MsgVote" and before.term == burst.term
+                if is_repeated or burst.seen_ns - before.seen_ns <= MOMENT_NS:
                     continue
+            counted_nodes.discard(burst.source)
             blocks = self._select_blocks(burst.seen_ns, burst.seen_ns)
             if not find_culprits(blocks, None, burst.source, self._account.list_voters(burst.seen_ns)):
                 campaigns.append(burst)
+                counted_nodes.add(burst.source)
         return campaigns
 
     def _explain_loss(self, until_ns: int) -> tuple[str, list[Obstacle]]:

@@ -12,9 +12,13 @@ from raftmon.driver.analysis.account.bursts import Burst
 from raftmon.driver.analysis.messages.links import LinkHold
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.histories.outages import OUTAGE_MS
+from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.incidents import PhaseKind
 
 OUTAGE_NS = round(OUTAGE_MS * 1e6)
+# A candidate and a voter each write and sync, and these four waits must fit into the shortest election timeout,
+# which is usually half of the longest.
+_WAITS_PER_TIMEOUT = 8
 WHOLE_CLUSTER: frozenset[str] = frozenset()
 """The place of an obstacle that no client can avoid, such as an election. It lies within every other place."""
 
@@ -105,6 +109,26 @@ class PeriodIndex(Generic[_Timed]):
 def list_causes(obstacles: Iterable[Obstacle]) -> tuple[str, ...]:
     """Return the causes of some obstacles, each once."""
     return tuple(dict.fromkeys(name for each in obstacles for name in each.causes))
+
+
+def select_slow(acts: PeriodIndex[Obstacle], phase: Obstacle, election_timeout_s: float) -> list[Obstacle]:
+    """Return the faults inside nodes, such as a slow disk, that may have prolonged a phase. They leave no message."""
+    least_ns = election_timeout_s * 1e9 / _WAITS_PER_TIMEOUT
+    slow = []
+    for act in acts.select(phase.start_ns, phase.stop_ns):
+        shared_ns = min(act.stop_ns, phase.stop_ns) - max(act.start_ns, phase.start_ns)
+        if act.wait_ns is not None and not 0 < act.wait_ns < least_ns and shared_ns >= OUTAGE_NS:
+            slow.append(act)
+    return slow
+
+
+def add_slow(phase: Obstacle, slow: Sequence[Obstacle]) -> Obstacle:
+    """Return a phase that names some of ``select_slow``. One whose waits are not known is no cause."""
+    if names := list_causes(act for act in slow if act.wait_ns):
+        return phase._replace(text=f"{phase.text}, under {enumerated(names)}", causes=(*phase.causes, *names))
+    if names := list_causes(act for act in slow if act.causes != phase.causes):
+        return phase._replace(text=f"{phase.text}, with {enumerated(names)} in force")
+    return phase
 
 
 def find_strongest(

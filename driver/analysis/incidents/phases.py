@@ -56,6 +56,10 @@ _PRECEDENCE = {
 }  # fmt: skip
 """If several obstacles stop the service at once, the first names the phase. docs/reference/incidents.md has it too."""
 _NEED_A_LEADER = (PhaseKind.CATCH_UP, PhaseKind.RECONNECTION)
+_OF_ONE_GROUP = (
+    PhaseKind.NO_MAJORITY, PhaseKind.ELECTION_TIMEOUT, PhaseKind.FAILED_ELECTIONS, PhaseKind.ELECTION,
+    PhaseKind.FAILOVER, *_NEED_A_LEADER,
+)  # fmt: skip
 _MOST_GROUNDS = 6
 _MOST_REPEATED = """
     SELECT COUNT(*) FROM messages WHERE time_ns BETWEEN ? AND ? AND +target = ? AND +grp = ?
@@ -206,6 +210,8 @@ class Investigation:
             option = next(fault.label for fault in self._account.faults if fault.is_setup and fault.delay_s)
             part = part._replace(kind=PhaseKind.FAULT, text=f"round trips, with {option}")
         text = part.text
+        if part.kind in _OF_ONE_GROUP and self._account.raft.has_several_groups and self._account.raft.group:
+            text += f" (group {self._account.raft.group})"
         if part.kind is PhaseKind.CATCH_UP and self._wire is not None:
             values = (part.start_ns, part.stop_ns, *part.ends, self._account.raft.group)
             for (times,) in self._wire.execute(_MOST_REPEATED, values):

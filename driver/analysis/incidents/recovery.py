@@ -9,7 +9,17 @@ from collections.abc import Iterator, Sequence
 from raftmon.driver.analysis.account.bursts import RESPONSES, Burst, select_between, walk_forward
 from raftmon.driver.analysis.account.overlaps import QUERY_NS
 from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets, RaftAccount, TcpStall, Tenure
-from raftmon.driver.analysis.incidents.obstacles import NO_END, OUTAGE_NS, Obstacle, Strength, TimedFact, cite
+from raftmon.driver.analysis.incidents.obstacles import (
+    NO_END,
+    OUTAGE_NS,
+    Obstacle,
+    PeriodIndex,
+    Strength,
+    TimedFact,
+    add_slow,
+    cite,
+    select_slow,
+)
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.storage.incidents import PhaseKind
 from raftmon.monitor.raft.message import LEADER_KINDS
@@ -22,6 +32,7 @@ def list_recoveries(account: Account, packets: Packets, acts: Sequence[Obstacle]
     """Yield what had to be awaited after each of ``acts`` and after each election."""
     killers = {each.name for each in account.faults if each.kills}
     starts_ns = {each.stop_ns for each in account.log.downtimes}
+    index = PeriodIndex(acts)
     for act in acts:
         if act.end is NO_END or act.strength is Strength.SLOWS:  # a short wait stalls no stream, so another act did
             continue
@@ -32,7 +43,9 @@ def list_recoveries(account: Account, packets: Packets, acts: Sequence[Obstacle]
         if is_restart and (sign := find_first_sign(account, packets, min(act.ends), act.stop_ns)) is not NO_END:
             # Some servers report no status until there is a leader, and without messages nothing else shows that.
             text = "the restart and any election" if sign.earliest_ns and not account.raft.bursts else "the restart"
-            yield Obstacle(PhaseKind.RESTART, act.end, sign, text, act.causes, act.ends)
+            restart = Obstacle(PhaseKind.RESTART, act.end, sign, text, act.causes, act.ends)
+            slow = select_slow(index, restart, account.election_timeout_s)
+            yield add_slow(restart, [fault for fault in slow if fault.ends == act.ends])
         yield from _find_reconnection(account.raft, act.end, act.ends, act.causes)
 
     for tenure in account.raft.tenures:

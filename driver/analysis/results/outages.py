@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import contextlib
+import sqlite3
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from raftmon.driver.analysis.account.reading import read_account, read_packets
-from raftmon.driver.analysis.account.record import MOMENT_NS, TRIPS_PER_CALL, Account, RaftAccount, TcpStall
+from raftmon.driver.analysis.account.record import MOMENT_NS, TRIPS_PER_CALL, Account, Packets, RaftAccount, TcpStall
 from raftmon.driver.analysis.account.tenures import list_reported_tenures
 from raftmon.driver.analysis.incidents.clients import find_refused_writes, read_waiting
 from raftmon.driver.analysis.incidents.phases import Investigation
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.histories.history import NEVER, History
+from raftmon.driver.histories.outage import Outage
 from raftmon.driver.histories.outages import OUTAGE_MS, read_requests
 from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind, order_incidents
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import OutageRow, Results, RunFacts
+from raftmon.monitor.raft.database.query import is_sharded
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError
 
@@ -33,6 +37,33 @@ class Downtime:
     outages: Sequence[OutageRow] = ()
     node_outages: Sequence[OutageRow] = ()
     write_incidents: Sequence[Incident] = ()  # in which only the writes failed
+
+
+class _GroupInvestigation(NamedTuple):
+    account: Account
+    packets: Packets
+    investigation: Investigation
+
+
+class _Investigations:
+    """Chooses the Raft group that explains an outage. The clients of a sharded server may wait for any of them."""
+
+    def __init__(self, account: Account, wire: sqlite3.Connection | None) -> None:
+        self._account = account
+        self._wire = wire
+        self._is_sharded = wire is not None and is_sharded(wire)
+        self._by_group: dict[str, _GroupInvestigation] = {}
+
+    def select(self, outage: Outage) -> _GroupInvestigation:
+        raft = self._account.raft
+        if self._is_sharded:
+            raft = raft.find_leaderless_group(*self._account.locate(outage)) or raft
+        if raft.group not in self._by_group:
+            account = replace(self._account, raft=raft)
+            packets = read_packets(account, self._wire)
+            investigation = Investigation(account, packets, self._wire)
+            self._by_group[raft.group] = _GroupInvestigation(account, packets, investigation)
+        return self._by_group[raft.group]
 
 
 def recall_incidents(recording: Recording, results: Results) -> list[Incident]:
@@ -90,10 +121,10 @@ def add_outages(
     incidents: list[Incident] = []
     rows = []
     wire = recording.messages if recording.has_messages else None
-    packets = read_packets(account, wire)
-    investigation = Investigation(account, packets, wire)
-    of_writes = [investigation.explain_refusals(*each) for each in refusals]
+    by_group = _Investigations(account, wire)
+    of_writes = [by_group.select(outage).investigation.explain_refusals(outage, errors) for outage, errors in refusals]
     for requests, outage in found:
+        of_group, packets, investigation = by_group.select(outage)
         incident = investigation.explain(outage, read_waiting(account, requests, outage))
         if not incident.causes and requests.has_only_refusals(*account.locate(outage)):
             continue
@@ -109,7 +140,7 @@ def add_outages(
         if own_ms >= least_ms:
             incidents.append(incident)
         if own_ms >= least_ms or own_ms + waited_ms < least_ms:
-            rows.append(_tabulate(incident, account, packets.stalls, timeout_ns))
+            rows.append(_tabulate(incident, of_group, packets.stalls, timeout_ns))
 
     node_rows = sorted((row for row in rows if row.node), key=lambda row: row.start_s)
     outages = [row for row in rows if not row.node]

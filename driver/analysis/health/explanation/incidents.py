@@ -26,7 +26,7 @@ def find_incidents(traffic: PeerTraffic, troubles: list[Trouble], *, has_lost_qu
     """Return the times in which the cluster had no leader, or a member in trouble followed none."""
     if not troubles:
         return []
-    raft = recall_raft(traffic.recording)
+    raft = recall_raft(traffic.recording).select_group(traffic.groups[0])
     if traffic.foreign or not raft.tenures:
         raft = replace(raft, tenures=list(_infer_tenures(traffic)), elections=())
     if traffic.capture_point:  # a leader announces no commit to a member that lacks the entry

@@ -127,6 +127,11 @@ def find_failed_transfers(traffic: PeerTraffic) -> Iterator[Symptom]:
         if not member or period.end_s > traffic.period.end_s or member in traffic.find_leaders(period):
             continue
 
+        # Kafka's former leader resigns from its old term when it is restarted.
+        earlier = traffic.select_messages("MsgVote", during=Interval(traffic.period.start_s, start_s))
+        if is_order and any(vote["term"] > message["term"] for vote in earlier):
+            continue
+
         # A leader that hands over in order to shut down may not see its successor.
         if not traffic.find_leaders(Interval(start_s + STALL_S / 2, start_s + RETRY_S)) - {member}:
             continue

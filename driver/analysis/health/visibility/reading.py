@@ -6,6 +6,7 @@ import itertools
 import sqlite3
 
 from raftmon.driver.analysis.account.bursts import IS_RAFT_GROUP
+from raftmon.driver.analysis.account.reading import recall_raft
 from raftmon.driver.analysis.health.columns.headers import HeaderReader
 from raftmon.driver.analysis.health.columns.replication import read_replications
 from raftmon.driver.analysis.health.columns.series import Interval
@@ -42,7 +43,7 @@ def read_clusters(recording: Recording) -> list[PeerTraffic]:
     if period is None:
         return []
 
-    groups = [name for (name,) in database.execute(_GROUPS)] or [""]
+    groups, leaderless_s = _list_groups(recording, period)
     replications = read_replications(database, groups[0], recording.zero_ns, period)
     pairs = [*network.links, *((each.leader, each.follower) for each in replications)]
     everyone = {member for pair in pairs for member in pair}
@@ -58,6 +59,7 @@ def read_clusters(recording: Recording) -> list[PeerTraffic]:
         PeerTraffic(
             recording=recording,
             groups=groups,
+            leaderless_s=leaderless_s,
             zero_utc_ns=zero_utc_ns,
             period=period,
             network=network.select(members, period),
@@ -73,6 +75,15 @@ def read_clusters(recording: Recording) -> list[PeerTraffic]:
         )
         for members in clusters
     ]
+
+
+def _list_groups(recording: Recording, period: Interval) -> tuple[list[str], float]:
+    """Return the Raft groups, and for how long the first had no leader. If that is 0, it is the busiest."""
+    groups = [name for (name,) in recording.messages.execute(_GROUPS)] or [""]
+    period_ns = [recording.zero_ns + round(time_s * 1e9) for time_s in period]
+    if len(groups) > 1 and (raft := recall_raft(recording).find_leaderless_group(*period_ns)):
+        return sorted(groups, key=lambda name: name != raft.group), raft.measure_vacancy_ns(*period_ns) / 1e9
+    return groups, 0.0
 
 
 def _find_period(recording: Recording, network: PeerNetwork) -> Interval | None:

@@ -57,7 +57,8 @@ class PeerTraffic:
     """The segments and messages between members in ``period``. Seconds count from ``zero_ns``."""
 
     recording: Recording
-    groups: list[str]  # of Raft. Only the first is examined, which is the busiest
+    groups: list[str]  # of Raft. Only the first is examined
+    leaderless_s: float  # of several groups: the longest time in which the first held elections without a leader
     zero_utc_ns: int
     period: Interval
     network: PeerNetwork
@@ -189,6 +190,11 @@ class PeerTraffic:
     def beat_s(self) -> float:
         """The measured heartbeat interval, or else etcd's default."""
         return self.heartbeat_s or DEFAULT_HEARTBEAT_S
+
+    @property
+    def group_name(self) -> str:
+        """What people call the examined group. That of Kafka's controllers has no name."""
+        return f"Raft group {self.groups[0]}" if self.groups[0] else "unnamed Raft group"
 
     @property
     def silence_s(self) -> float:

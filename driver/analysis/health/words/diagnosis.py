@@ -147,6 +147,6 @@ def _list_unseen(traffic: PeerTraffic) -> Iterator[str]:
     if here := traffic.capture_point:
         yield f"the links between other members, because the capture has only those of {roster.names.shorten(here)}"
     if Sight.ONE_GROUP not in sight:
-        yield "the Raft messages of other groups than the busiest"
+        yield f"the messages of all groups but the {traffic.group_name}"
     if traffic.period.length_s < RETRY_S and Sight.TCPDUMP in sight:
         yield "problems that develop slowly, because the capture is short (capture for 30 s)"

@@ -47,7 +47,8 @@ def write_headline(assessment: Assessment, repeats: Collection[Trouble], *, is_b
     elif assessment.troubles:
         state = f"degraded: {injected}"
     elif assessment.incidents:
-        return f"degraded: clients had outages{cause or ', and there is no finding about a member'}."
+        state = f"degraded: clients had outages{cause or ', and there is no finding about a member'}"
+        return f"{state}. {_describe_leaderless_group(traffic)}".rstrip()
     elif assessment.doubt:
         doubt = _DOUBTS[assessment.doubt].format(
             length_s=traffic.period.length_s, members=enumerated(assessment.members)
@@ -56,7 +57,7 @@ def write_headline(assessment: Assessment, repeats: Collection[Trouble], *, is_b
     else:
         return _describe_health(traffic)
 
-    sentences = [f"{state}.", _describe_course(assessment)]
+    sentences = [f"{state}.", _describe_course(assessment), _describe_leaderless_group(traffic)]
     if is_brief and _OVER in sentences:
         sentences.remove(_OVER)
     if traffic.last_leader and not is_brief:
@@ -136,8 +137,14 @@ def _describe_course(assessment: Assessment) -> str:
 
 
 def _describe_leader(traffic: PeerTraffic) -> str:
-    group = "" if Sight.ONE_GROUP in traffic.sight else f" the busiest Raft group {traffic.groups[0]}".rstrip()
+    group = "" if Sight.ONE_GROUP in traffic.sight else f" the {traffic.group_name}"
     return f"{_name_members(traffic, [str(traffic.last_leader)])} leads{group}"
+
+
+def _describe_leaderless_group(traffic: PeerTraffic) -> str:
+    if not traffic.leaderless_s:
+        return ""
+    return f"The {traffic.group_name} was longest without a leader ({traffic.leaderless_s:.1f} s)."
 
 
 def _describe_missing_leader(traffic: PeerTraffic) -> str:

@@ -44,7 +44,7 @@ def test_a_mild_rule_neither_hides_a_trouble_nor_takes_the_blame(name, member, c
 @pytest.mark.parametrize(
     ("system", "ending"),
     [
-        ("kafka", "n2 leads the busiest Raft group kv-0."),
+        ("kafka", "n3 leads the unnamed Raft group."),
         ("pysyncobj", "n2 leads."),
         ("redis", "It is over."),
     ],

@@ -467,3 +467,54 @@ def test_a_leader_does_not_catch_up(explain):
     refusals = [message("MsgAppResp", "n2", "n1", 2, reject=True, at_ms=at_ms) for at_ms in (1005, 5000)]
     incident = explain(None, 2.9, [*refusals, *elect_n2()], KILL)
     assert [phase.kind for phase in incident.phases[-2:]] == ["election", "unexplained"]
+
+
+def test_votes_that_split_after_a_heal_are_a_failed_election(explain):
+    """Both pre-votes were asked for during the cut, and granted after it."""
+    split = []
+    for node, rival in (("n2", "n3"), ("n3", "n2")):
+        split += [
+            message("MsgPreVote", node, rival, 3, index=10, log_term=2, at_ms=1200),
+            message("MsgPreVoteResp", rival, node, 3, at_ms=1520),
+            message("MsgVote", node, rival, 3, index=10, log_term=2, at_ms=1530),
+            message("MsgVoteResp", rival, node, 3, reject=True, at_ms=1540),
+        ]
+    won = [message("MsgPreVote", "n2", "n3", 4, at_ms=2280), message("MsgVote", "n2", "n3", 4, at_ms=2290)]
+    won += [message("MsgVoteResp", "n3", "n2", 4, at_ms=2295), *lead("n2", ["n3"], 4, 2300, 3000)]
+    incident = explain(None, 2.31, [*split, *won], KILL, cut("cut", 1010, 1500, "n2 n3"))
+    (failed,) = [phase for phase in incident.phases if phase.kind is PhaseKind.FAILED_ELECTIONS]
+    assert (failed.start_s, failed.end_s, failed.text) == (1.53, 2.28, "2 failed elections: the votes were split")
+
+
+@pytest.mark.parametrize(
+    ("fault", "text", "causes"),
+    [
+        (inside("disk", "n3", 600), "the restart, under disk", ("kill", "disk")),
+        (inside("disk", "n3", 20), "the restart", ("kill",)),
+        (inside("disk", "n4", 600), "the restart", ("kill",)),
+    ],
+)
+def test_a_slow_disk_of_its_node_is_a_cause_of_a_slow_restart(explain, fault, text, causes):
+    kill = replace(cut("kill", 1010, 1500, "n3"), mechanisms=frozenset([Mechanism.KILL]))
+    messages = [*lead("n1", ["n2"], 2, 1100, 3000), message("MsgHeartbeatResp", "n3", "n1", 2, at_ms=3000)]
+    (restart,) = [each for each in explain("n3", 3.0, messages, kill, fault).phases if each.kind is PhaseKind.RESTART]
+    assert (restart.text, restart.causes) == (text, causes)
+
+
+@pytest.mark.parametrize(("meta", "text"), [({"busiest_group": "1"}, "the election timeout (group 2)"), ({}, None)])
+def test_an_outage_of_a_sharded_server_is_explained_by_the_group_without_a_leader(tmp_path, meta, text):
+    store = MessageStore(tmp_path / "messages.sqlite", meta, live=False)
+    busiest = [message("MsgApp", "n3", "n2", entries=[(2, 1, b"x")]), *lead("n3", ["n1", "n2"], 2, 100, 6000)]
+    messages = {"1": busiest, "2": [*lead("n1", ["n2", "n3"], 2, 100, 1000), *elect_n2()]}
+    for group, own in messages.items():
+        for sent in own:
+            sent.group = group
+    for sent in sorted([*messages["1"], *messages["2"]], key=lambda each: each.time_ns):
+        store.add(sent)
+    store.finish([], {}, [])
+
+    recording = Recording(database=store.path)
+    account = Account(raft=read_raft(recording.messages, None, RunLog()), faults=[KILL])
+    history = History(list(ask("n2", 1010, 2310)))
+    texts = [phase.text for each in add_outages(account, recording, history, FACTS).incidents for phase in each.phases]
+    assert next((each for each in texts if "election timeout" in each), None) == text
