@@ -65,6 +65,10 @@ class RuleBroken(AssertionError):
     """The system broke the rule that the test checks. The message is shown without a traceback."""
 
 
+class Stuck(RuleBroken):
+    """The messages prove that a connected majority does not make progress. It names its Raft group."""
+
+
 class LeaderHidden(NotInTime):
     """Neither the adapter nor the messages can name a leader. A test that needs one is not applicable."""
 

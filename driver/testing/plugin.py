@@ -31,6 +31,7 @@ from raftmon.driver.testing.outcomes import (
     NeverEntered,
     NoFuse,
     RuleBroken,
+    Stuck,
     not_applicable,
 )
 from raftmon.driver.testing.relay import RELAY, RelayKind
@@ -158,7 +159,8 @@ def _add_circumstances(item: pytest.Item, error: BaseException) -> None:
     """
     raft = getattr(item, "funcargs", {}).get("_steering")
     if raft is not None and isinstance(error, RuleBroken | BadVerdict):
-        group = f"group {raft.group}: " if raft.cluster.inner.find_busiest_group() else ""
+        has_groups = not isinstance(error, Stuck) and raft.cluster.inner.find_busiest_group()  # it names its own
+        group = f"group {raft.group}: " if has_groups else ""
         error.args = ("\n".join([f"{group}{error}", *raft.describe_power_cuts()]),)
 
 

@@ -69,6 +69,8 @@ class Message:
 
     def __str__(self) -> str:
         parts = [f"#{self.id} {self.source}->{self.target} {self.kind} term {self.term}"]
+        if self.group:
+            parts.append(f"group {self.group}")
         if self.kind in ("MsgVote", "MsgPreVote"):
             parts.append(f"last entry {self.index} of term {self.log_term}")
         if self.last_index:

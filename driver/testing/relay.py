@@ -22,6 +22,7 @@ from typing import Any, TextIO
 
 import pytest
 
+from raftmon.driver.testing.junit import find_junit_writer
 from raftmon.driver.testing.outcomes import BadVerdict
 from raftmon.driver.testing.reports import OUTCOME
 from raftmon.setup.util.notices import announce
@@ -103,13 +104,6 @@ def run_test(item: pytest.Item, next_item: pytest.Item | None, on_report: Callab
         del item.stash[OUTCOME]
     with _diverted(item.config, "pytest_runtest_logreport", lambda report: on_report(report)):
         runtestprotocol(item, log=True, nextitem=next_item)
-
-
-def find_junit_writer(config: pytest.Config) -> Any:
-    """Return pytest's writer of the JUnit file, or None if no such file is written."""
-    from _pytest.junitxml import xml_key
-
-    return config.stash.get(xml_key, None)
 
 
 @contextlib.contextmanager

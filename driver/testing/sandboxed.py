@@ -24,9 +24,10 @@ from typing import Any
 import pytest
 
 from raftmon.driver.testing.deadlines import find_timeout_s
+from raftmon.driver.testing.junit import find_junit_writer
 from raftmon.driver.testing.options import cluster_options
 from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED
-from raftmon.driver.testing.relay import DUMP_STACKS, END, RelayKind, find_junit_writer, run_test, serve
+from raftmon.driver.testing.relay import DUMP_STACKS, END, RelayKind, run_test, serve
 from raftmon.driver.testing.reports import SEED, complete_reports, fail_by_repetition, fold_reports, summarize
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.errors import InputError

@@ -7,6 +7,8 @@ from typing import Any
 
 import pytest
 
+from raftmon.driver.testing.junit import add_failed_case
+
 # A process runs one test at a time, and the plugin takes the outcomes after each of its phases.
 _outcomes: dict[str, str] = {}
 
@@ -31,22 +33,30 @@ class SessionRules:
 
     def describe_unmet(self) -> list[str]:
         """Return a line for each rule that has met nothing so far."""
-        return [
-            f"not set up: in every test, the rule '{rule}' {clause}. Correct it, or mark it as optional"
+        return list(self._describe_by_rule().values())
+
+    def _describe_by_rule(self) -> dict[str, str]:
+        return {
+            rule: f"not set up: in every test, the rule '{rule}' {clause}. Correct it, or mark it as optional"
             for rule, clause in self._outcomes.items()
             if clause
-        ]
+        }
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Collect the outcomes of a test's phase, which may have run in another process."""
         for rule, clause in getattr(report, "raftmon", {}).get("rule_outcomes", {}).items():
             self._outcomes[rule] = self._outcomes.get(rule, clause) and clause
 
+    @pytest.hookimpl(tryfirst=True)  # before the JUnit file is written
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        """Change the exit status. A worker of pytest-xdist has seen only some of the tests."""
-        is_worker = hasattr(session.config, "workerinput")
-        if self.describe_unmet() and session.exitstatus == pytest.ExitCode.OK and not is_worker:
+        """Change the exit status, and add a failed case to the JUnit file for each rule that has met nothing."""
+        if hasattr(session.config, "workerinput"):  # a worker of pytest-xdist has seen only some of the tests
+            return
+        unmet = self._describe_by_rule()
+        if unmet and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
+        for rule, line in unmet.items():
+            add_failed_case(session.config, "rules", f"the rule '{rule}' matches in a test", line)
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         """Print the rules that have met nothing."""

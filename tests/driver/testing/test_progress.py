@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from raftmon.adapters.etcd.codec import CODEC
 from raftmon.adapters.raft_traits import RaftTraits
+from raftmon.driver.testing.outcomes import Stuck
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.progress.elections import MOST_LAPSES, MOST_ROUNDS
 from raftmon.driver.testing.steering.progress.oracle import find_stall
 from raftmon.driver.testing.steering.progress.period import FailedWrite, QuorumPeriod, StallCause
 from raftmon.driver.testing.steering.progress.replication import MOST_BEATS
+from raftmon.driver.testing.steering.progress.watch import ProgressWatch
 
 PERIOD = QuorumPeriod(
     nodes=frozenset({"n1", "n2"}),
@@ -364,3 +367,21 @@ def test_a_leader_in_office_appends_writes(recording, node, cause):
     stall = recording.judge(failed_writes=writes)
 
     assert (stall and stall.cause) == cause
+
+
+def test_a_stuck_group_is_named_in_the_sentence_and_in_each_message(recording):
+    recording.beat(3)
+    healthy = [replace(message, group="1") for message in recording.messages]
+    ignore_pre_votes(recording, MOST_ROUNDS)
+    stuck = [replace(message, group="2") for message in recording.messages[len(healthy) :]]
+    log = Mock(list_all=lambda: [*healthy, *stuck], list_doubts=list)
+    cluster = Mock(adapter=object(), codecs=(), monitor=None, alive=lambda: ["n1", "n2"], restarted=dict)
+    cluster.configure_mock(**{"topology.nodes": "123", "topology.spares": "", "spec.start_timeout_s": 1})
+    watch = ProgressWatch(cluster, log, ["n1", "n2"])
+    watch.period = PERIOD
+
+    with pytest.raises(Stuck, match=r"^group 2: ") as raised:
+        watch.check()
+    _, *quoted = str(raised.value).splitlines()
+    assert quoted
+    assert all(", group 2" in line for line in quoted)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from xml.etree import ElementTree
 
 import pytest
 
@@ -188,7 +189,13 @@ def test_nothing(cluster):
     pass
 """
     rules = [f"--raftmon-rule=MsgApp key = {key} delay 1ms" for key in ("color", "colour")]
-    session = run_project(tmp_path, project, *rules)
+    session = run_project(tmp_path, project, *rules, f"--junit-xml={tmp_path / 'junit.xml'}")
+    (suite,) = ElementTree.parse(tmp_path / "junit.xml").getroot()
+    failures = [(case.get("name"), case[0].text) for case in suite if case.find("failure") is not None]
+    assert (suite.get("tests"), suite.get("failures")) == ("3", "1")
+    assert [(name, text[:10]) for name, text in failures] == [
+        ("the rule 'MsgApp key = colour delay 1ms' matches in a test", "not set up")
+    ]
     assert "2 passed" in session.stdout, session.stdout
     assert session.returncode == 1
     assert re.findall("not set up: in every test, the rule '(.*)'", session.stdout) == ["MsgApp key = colour delay 1ms"]

@@ -9,7 +9,7 @@ from dataclasses import replace
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.options import spoken_codec
-from raftmon.driver.testing.outcomes import BadVerdict, Ending, RuleBroken
+from raftmon.driver.testing.outcomes import BadVerdict, Ending, Stuck
 from raftmon.driver.testing.steering.messages import Message, MessageLog, Transfer
 from raftmon.driver.testing.steering.progress.elections import MOST_ROUNDS
 from raftmon.driver.testing.steering.progress.oracle import find_stall
@@ -20,10 +20,6 @@ from raftmon.setup.process.limits import start_limit_s
 _CHECK_EVERY_S = 2.0
 _STATUS_S = 1.0
 _MOST_TRANSFERS = 3
-
-
-class Stuck(RuleBroken):
-    """The messages prove that a connected majority does not make progress."""
 
 
 class NoProgress(BadVerdict):
@@ -110,7 +106,7 @@ class ProgressWatch:
             self._note_transfers(recording)
             stall = find_stall(recording, replace(self.period, nodes=nodes))
             if stall is not None and self._is_intact():
-                raise Stuck(str(stall))
+                raise Stuck(f"group {name}: {stall}" if name and len(groups) > 1 else str(stall))
         # On a busy machine, the checks must not slow down the test, which would then produce more messages to check.
         self.postpone(max(_CHECK_EVERY_S, 3 * (time.monotonic() - began_s)))
 
