@@ -18,11 +18,18 @@ from raftmon.driver.histories.operation import Operation
 from raftmon.driver.quantities import counted
 from raftmon.setup.util.grouping import group_pairs
 
+_SINCE_START_NS = range(1_000_000, 3600 * 1_000_000_000)  # smaller times may be steps, and larger ones a clock's
+
 
 def scale_of(history: History) -> Scale:
-    """Return the scale for times in messages. They count from the history's first call."""
+    """Return the scale for times in messages. They count from the history's first call.
+
+    A file that is not a run's keeps its own times if they count from its test's start, so that its lines can be found.
+    """
     columns = history.columns
     origin = int(columns.call_ns[0]) if len(columns) else 0
+    if history.meta.source is not None and history.meta.folder is None and origin in _SINCE_START_NS:
+        origin = 0
     durations_ns = columns.return_ns - columns.call_ns
     counts_steps = bool(((durations_ns > 0) & (durations_ns < STEP_LIMIT_NS)).any())
     return Scale(origin, history.meta.ordered_only, counts_steps)

@@ -3,6 +3,7 @@
 import itertools
 import random
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -12,7 +13,7 @@ from raftmon.driver.checkers.linearizability.explain import explain, may_have_ha
 from raftmon.driver.checkers.linearizability.linearizable import scale_of
 from raftmon.driver.checkers.linearizability.models import CasRegister, Counter, KeyValue, SetModel
 from raftmon.driver.checkers.linearizability.search import search
-from raftmon.driver.histories.history import History
+from raftmon.driver.histories.history import History, Meta
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.histories.synthetic import simulate
 from tests.driver.checkers.linearizability.test_search import CASES, spoil
@@ -116,6 +117,19 @@ def test_the_numbers_of_steps_are_shown_as_they_are(unit, span):
     read = op(1, "read", 1201, 91205 * unit, 91206 * unit)
 
     assert scale_of(History([*writes, read])).words(read).endswith(span)
+
+
+@pytest.mark.parametrize(
+    ("meta", "start_ms", "span"),
+    [
+        (Meta(source=Path("history.edn")), 200, "22042.000 to 22043.000 ms"),
+        (Meta(source=Path("history.edn")), 10**12, "21842.000 to 21843.000 ms"),
+        (Meta(source=Path("run/history.jsonl"), folder=Path("run")), 200, "21842.000 to 21843.000 ms"),
+    ],
+)
+def test_a_file_keeps_its_times_if_they_count_from_the_start_of_its_test(meta, start_ms, span):
+    write, read = (op(0, "write", 1, at_ms * 10**6, (at_ms + 1) * 10**6) for at_ms in (start_ms, start_ms + 21842))
+    assert scale_of(History([write, read], meta=meta)).span(read) == span
 
 
 def test_the_timeline_keeps_the_order_of_calls_and_returns():
