@@ -56,11 +56,16 @@ def _note_absent_names(names: list[tuple[str, str]], store: Path) -> None:
 
 
 def _print_runs(runs: list[dict[str, Any]], store: Path) -> None:
-    """Print a row per run. On a narrow terminal, the paths lack the store, and the system comes last and may wrap."""
+    """Print a row per run. On a narrow terminal, the paths lack the store, and system and faults come last and wrap."""
     rows = []
     for run in runs:
-        rows.append([run["verdict"], f"{run['size_mb']:.1f} MB", read_system(Path(run["path"])) or "?", run["path"]])
+        rows.append([run["verdict"], read_system(Path(run["path"])) or "?", run["fault"] or "", run["path"]])
     width = sum(max(map(len, column)) + 2 for column in zip(*rows, strict=True)) - 2
-    if width > (terminal_columns() or width):
-        rows = [[verdict, size, path.removeprefix(f"{store}/"), system] for verdict, size, system, path in rows]
-    print_columns(rows, "<><<")
+    if width <= (terminal_columns() or width):
+        print_columns(rows, "<<<<")
+        return
+    narrow = [
+        [verdict, path.removeprefix(f"{store}/"), f"{system}; {faults}" if faults else system]
+        for verdict, system, faults, path in rows
+    ]
+    print_columns(narrow, "<<<")

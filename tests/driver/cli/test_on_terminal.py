@@ -170,7 +170,11 @@ def test_the_diagram_of_a_counterexample_shrinks_and_keeps_its_order(shown):
 
 def test_runs_leave_out_a_long_store_instead_of_wrapping(folder):
     terminal = on_terminal("runs", "--store", folder / "store")
-    assert [row.split()[3].partition("/")[0] for row in terminal.lines[:2]] == ["etcd-kill", "memory-lies"]
+    rows = [row for row in terminal.lines if "/" in row and not row.startswith(" ")]
+    assert [row.split()[1].partition("/")[0] for row in rows[:2]] == [
+        "etcd-kill",
+        "memory-lies",
+    ]
 
 
 def test_json_and_csv_stay_whole_lines(folder):

@@ -72,6 +72,7 @@ def test_the_command_prints_json_and_a_table_with_sizes(tmp_path: Path, capsys: 
     assert path in said
     assert "1 run in" in said
     assert "MB" in said
+    assert "kill-leader" in said
 
 
 def test_the_index_is_kept_and_follows_what_changes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
