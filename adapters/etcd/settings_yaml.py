@@ -16,7 +16,7 @@ from raftmon.setup.errors import InputError
 _SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-", "socket-options": "socket-"}
 """The prefix that turns the keys of a section into flags."""
 _FLAG_OF_KEY = {"experimental-snapshot-catch-up-entries": "experimental-snapshot-catchup-entries"}
-_IGNORED_KEYS = (*_FLAG_OF_KEY.values(), "config-file")
+_IGNORED_KEYS = (*_FLAG_OF_KEY.values(), "config-file", "version")
 _DURATION = re.compile(r"(?!heartbeat-interval|election-timeout|proxy-).*-(interval|timeout|time|duration)")
 """The keys whose number means nanoseconds, while their flag needs a unit."""
 _QUOTED_NAME = re.compile(r"(?:(?<=alias)|(?<=handle)) '.*")  # it may be a password that begins with * or !

@@ -20,6 +20,7 @@ from raftmon.monitor.attach.chains import (
     parse_hosts,
 )
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.user_text import read_user_text
 
 
 @command(__doc__)
@@ -116,6 +117,8 @@ def _watch_clients(arguments: argparse.Namespace) -> int:
             _warn(f"warning: --{name} has no effect with --client-ports")
     if any(not 0 < port < 65_536 for port in arguments.client_ports) or len(arguments.client_ports) > 100:
         raise InputError("--client-ports takes up to 100 TCP ports, from 1 to 65535")
+    if arguments.tls_keys is not None and arguments.tls_keys.is_file():  # a client may create it later
+        read_user_text(arguments.tls_keys)  # in another encoding, its keys would only seem to be missing
 
     config = ClientWatchConfig(
         ports=arguments.client_ports,

@@ -9,9 +9,10 @@ from __future__ import annotations
 import ast
 from collections.abc import Iterator
 
-from raftmon.monitor.raft.message import kinds_named
+from raftmon.monitor.raft.message import kinds_asked, kinds_named
 from raftmon.monitor.rules.foreign_names import NETFILTER_QUEUE
 from raftmon.monitor.rules.language import ACTIONS
+from raftmon.setup.errors import InputError
 
 _API_MODULES = ("raftmon.rules", "raftmon.monitor.rules.api")
 _ACTION_NAMES = frozenset({*ACTIONS, "loss_bursts", "release", "work"})
@@ -75,6 +76,7 @@ def _find_misuse_of_view(function: ast.FunctionDef, view: str) -> Iterator[Mista
     for node in ast.walk(function):
         if isinstance(node, ast.Compare) and ast.unparse(node.left) == f"{view}.kind":
             yield from _find_paper_names_in_set(node.comparators[0])
+            yield from _find_unknown_kinds(node) if function.name == "message" else ()
         if not isinstance(node, ast.Attribute) or ast.unparse(node.value) != view:
             continue
 
@@ -96,3 +98,13 @@ def _find_paper_names_in_set(compared: ast.expr) -> Iterator[Mistake]:
         kinds = kinds_named(name)
         if kinds and kinds[0] not in names:
             yield compared.lineno, f"a set does not find the kind {name!r}: write {', '.join(map(repr, kinds))}"
+
+
+def _find_unknown_kinds(comparison: ast.Compare) -> Iterator[Mistake]:
+    """Yield the names that no kind equals. In a collection, they may be there for another purpose."""
+    name = comparison.comparators[0]
+    if isinstance(comparison.ops[0], ast.Eq | ast.NotEq) and isinstance(name, ast.Constant) and name.value:
+        try:
+            kinds_asked([str(name.value)])
+        except InputError as error:
+            yield name.lineno, str(error)

@@ -229,6 +229,11 @@ def test_a_file_without_settings_is_refused(text, read):
         read(text)
 
 
+def test_the_version_of_a_file_is_not_a_flag(read):
+    with pytest.raises(InputError, match=r"has no settings of etcd.*the section cluster"):
+        read("version: v1alpha1\ncluster:\n  etcd:\n    extraArgs:\n      election-timeout: '3000'\n")
+
+
 def test_a_run_records_the_settings_without_their_file_and_secrets():
     recorded = make_plan(RunConfig(options={"config": str(FILES / "etcd.env")})).config.options
     assert "hidden" not in str(recorded)

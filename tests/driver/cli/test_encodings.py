@@ -25,6 +25,7 @@ READERS = [
     ("mine.env", "run --system-option config=mine.env"),
     ("mine.toml", "sweep --matrix mine.toml"),
     ("mine.py", "reproduce mine.py"),
+    ("keys.log", "monitor --client-ports 2379 --interface lo --tls-keys keys.log"),
     ("mine.json", "atlas --join mine.json"),
     ("mine.csv", f"{_COMPARE} --csv mine.csv"),
     ("mine.md", f"{_COMPARE} --markdown mine.md"),

@@ -26,6 +26,7 @@ from raftmon.monitor.rules.script_mistakes import find_mistakes
         ("def packet(view): view.ttl = 1", "def packet(view): view = view.scapy(); view.ttl = 1"),
         ("def message(m): m.kind in {'RequestVote'}", "def message(m): m.kind in {'RequestVote', 'MsgVote', 'own'}"),
         ("def message(m): m.kind in {'PreVote'}", "def message(m): m.group in {'PreVote'}"),
+        ("def message(m): m.kind == 'MsgAppend'", "def message(m): m.kind == 'AppendEntries' or m.kind != 'MsgApp'"),
     ],
 )
 def test_a_mistake_is_found_and_similar_code_is_accepted(wrong, right):
