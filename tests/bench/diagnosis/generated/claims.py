@@ -54,7 +54,7 @@ def find_subjects(text: str) -> Iterator[Subject]:
 
 def find_lasting(headline: str) -> tuple[str, ...] | None:
     """Return the members for which a headline says that the trouble lasts: () for all, and None for none."""
-    match = re.search(rf"lasts to the end(?: for ({_NAMES}))?", headline)
+    match = re.search(r"lasts to the end(?: for ([^.]*))?", headline)
     return match and find_names(match[1] or "")
 
 
@@ -62,6 +62,22 @@ def read_span(truth: Truth, answer: Answer, row: dict[str, Any]) -> Span:
     """Return the period of a finding or an incident."""
     offset_s = (answer["zero_ns"] - truth.zero_ns) / 1e9
     return Span(row["start_s"] + offset_s, row["end_s"] + offset_s)
+
+
+def read_silences(truth: Truth, answer: Answer, fact: dict[str, Any], here: str) -> Iterator[Claim]:
+    """Yield the times in which a member is said to be silent, as findings without a cause."""
+    for match in re.finditer(r"[Ss]ilent from (-?[\d.]+) s to (?:([\d.]+) s|the end)", fact["text"]):
+        span = read_span(truth, answer, {"start_s": float(match[1]), "end_s": float(match[2] or match[1])})
+        yield Claim(
+            members=(fact["member"],),
+            peers=() if fact["member"] == here else (here,),
+            direction=None,
+            causes=("missing",),
+            span=span if match[2] else Span(span.start_s, truth.captures[here].end_s),
+            is_ongoing=not match[2],
+            stall_s=0,
+            text=fact["text"],
+        )
 
 
 def read_claims(truth: Truth, answer: Answer) -> Iterator[Claim]:

@@ -14,6 +14,7 @@ from tests.bench.diagnosis.generated.claims import (
     find_lasting,
     find_subjects,
     read_claims,
+    read_silences,
     read_span,
 )
 from tests.bench.diagnosis.generated.sight import (
@@ -228,7 +229,8 @@ def _select_blamable(sight: Sight, subject: Subject, member: str, span: Span) ->
     """Return the troubles for which a line may blame a member. One bad link is not the capturing member's fault."""
     truth = sight.truth
     if subject.is_link:
-        others = [name for name in subject.members if name != member] or truth.list_peers(member)
+        hub, *spokes = subject.members
+        others = (spokes or truth.list_peers(member)) if member == hub else [hub]
         return _select_near(truth.select([(member,), *zip(others), *list_links(member, others)]), span)
     own = _select_near(truth.select([(member,)]), span)
     links = _select_near(truth.select(list_links(member, truth.list_peers(member))), span)
@@ -298,6 +300,11 @@ def _judge_facts(sight: Sight, answer: Answer) -> Iterator[Mistake]:
     offset_s = (answer["zero_ns"] - sight.truth.zero_ns) / 1e9
     for fact in answer.get("facts", ()):
         own = [(fact["member"],)]
+        for silence in read_silences(sight.truth, answer, fact, sight.here):
+            faults = _judge_grounds(sight, silence, fact["member"], next(iter(silence.peers), None))
+            yield from (Mistake(fault, fact["text"]) for fault in faults)
+        if _has_wrong_role(sight, fact["member"], fact["text"]):
+            yield Mistake(Fault.LEADER, fact["text"])
         if fact["removed_s"] is not None:
             removals = sight.truth.select(own, [Kind.REMOVED])
             if not is_in(fact["removed_s"] + offset_s, map(widen, removals)):
@@ -306,6 +313,15 @@ def _judge_facts(sight: Sight, answer: Answer) -> Iterator[Mistake]:
             silences = (trouble.span for trouble in sight.truth.select(own, GONE))
             if is_in(fact["last_heard_s"] + offset_s, _shrink(list(silences))):
                 yield Mistake(Fault.PERIOD, fact["text"])
+
+
+def _has_wrong_role(sight: Sight, member: str, text: str) -> bool:
+    """Whether a member that is heard to the end has another role than is stated."""
+    if text.startswith(f"{member}: leader, heard to the end"):
+        return not _has_led_lately(sight, member, sight.span.end_s)
+    ending = Span(sight.span.end_s - _LEADER_DATED_S[sight.truth.has_tls] - _TOLERANCE_S, sight.span.end_s)
+    has_led_throughout = not any(find_spans(ending, lambda time_s: not sight.is_leading(member, time_s)))
+    return has_led_throughout and text.startswith(f"{member}: follower, heard to the end")
 
 
 def _shrink(spans: Sequence[Span]) -> Iterator[Span]:

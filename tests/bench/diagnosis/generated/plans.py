@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -72,6 +73,7 @@ def draw_plan(seed: int) -> Plan:
     return Plan(seed, len(nodes), has_tls, tuple(faults))
 
 
+@functools.cache
 def _group_faults(nodes: tuple[str, ...]) -> dict[Mechanism, list[str]]:
     """Return the names of the faults that an operator's cluster of this size can meet, by their first mechanism."""
     names = defaultdict(list)

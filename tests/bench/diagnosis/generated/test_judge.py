@@ -71,7 +71,7 @@ PLANTED = {  # the troubles, a right answer, a wrong one, and its faults
         {Fault.HEALTHY}),
     "the capturing member for its dead peers": (
         of("n2", Kind.OFF) + of("n3", Kind.OFF),
-        answer(BOTH_LINKS, headline="degraded: the links between n1 and n2 and n3 (unreachable)."),
+        answer(BOTH_LINKS, headline="degraded: the links of n1 with n2 and n3 (unreachable)."),
         answer(BOTH_LINKS, headline="degraded: n1 (unreachable)."), {Fault.HEALTHY}),
     "the capturing member for one link": (
         ONE_WAY, answer(LOSS, headline="degraded: the link between n1 and n3 (one-way loss)."),
@@ -101,6 +101,21 @@ PLANTED = {  # the troubles, a right answer, a wrong one, and its faults
     "a dead member that is heard": (
         DEAD, answer(IS_DEAD, facts=[fact("n3", last_heard_s=5)]), answer(IS_DEAD, facts=[fact("n3", last_heard_s=19)]),
         {Fault.PERIOD}),
+    "a silence of a healthy member": (
+        DEAD, answer(IS_DEAD, facts=[fact("n3", text="Silent from 5.0 s to the end")]),
+        answer(IS_DEAD, facts=[fact("n2", text="Silent from 5.0 s to the end")]), {Fault.HEALTHY}),
+    "a silence that had ended": (
+        RESTARTED, answer(WAS_DEAD, facts=[fact("n3", text="Silent from 5.0 s to 11.0 s")]),
+        answer(WAS_DEAD, facts=[fact("n3", text="Silent from 5.0 s to the end")]), {Fault.ENDED}),
+    "a follower that is said to lead": (
+        [], answer(facts=[fact("n2", text="n2: follower, heard to the end.")]),
+        answer(facts=[fact("n2", text="n2: leader, heard to the end.")]), {Fault.LEADER}),
+    "a leader that is said to follow": (
+        [], answer(facts=[fact("n1", text="n1: leader, heard to the end.")]),
+        answer(facts=[fact("n1", text="n1: follower, heard to the end.")]), {Fault.LEADER}),
+    "a healthy link in the headline": (
+        ONE_WAY, answer(LOSS, headline="the links of n1 with n3 (one-way loss)."),
+        answer(LOSS, headline="the links of n1 with n2 and n3 (one-way loss)."), {Fault.HEALTHY}),
     "a removed member": (REMOVED, answer(), answer(IS_DEAD), {Fault.REMOVED}),
     "a follower that left at once": (
         of("n3", Kind.DOWN, 5, 9) + of("n3", Kind.REMOVED, 5, 9), answer(),
