@@ -231,6 +231,11 @@ class DryRun:
             ruleset = ruleset.without(name)
         self._engine.load(ruleset, 0)
 
+    @property
+    def needs_messages(self) -> bool:
+        """Whether a loaded rule acts on messages, or waits until one shows the leader."""
+        return "message" in self.stages or bool(self._waiting)
+
     def _arm(self, trigger: str, line: str, names: Sequence[str]) -> Rule:
         """Arm a trigger, and return its rule."""
         armed = self._stage.arm(parse_trigger(trigger, names), 0)

@@ -138,7 +138,7 @@ def _parse_message(cursor: Cursor) -> MessageHead:
             name = word if word == "put" else cursor.expect("name", "an operation such as lease_revoke").text
             key = cursor.literal() if cursor.here.kind == "string" else b""
             value = cursor.literal() if cursor.here.kind == "string" else b""
-            add_operations(head, [LoggedOperation(name, key, value)])
+            add_operations(head, [with_text_bytes(LoggedOperation(name, key, value))])
 
     numbers["entries"] = numbers["entries"] or len(head.logged)
     for name, number in numbers.items():
@@ -151,7 +151,6 @@ def _parse_message(cursor: Cursor) -> MessageHead:
 
 def add_operations(head: MessageHead, operations: Sequence[LoggedOperation]) -> None:
     """Add the operations of entries to a message."""
-    operations = list(map(with_text_bytes, operations))
     head.logged += operations
     head.operations += [operation.name for operation in operations]
     head.keys += [operation.key for operation in operations if operation.key]

@@ -118,8 +118,8 @@ class SegmentPath:
 
 def cut_segment(data: bytes, mtu: int) -> Iterator[bytes]:
     """Yield the packets that a network card makes of a whole segment."""
-    segment = parse(data)
-    if segment is None or len(data) <= mtu:
+    segment = parse(data) if len(data) > mtu else None
+    if segment is None:
         yield completed(data)
         return
 

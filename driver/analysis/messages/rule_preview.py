@@ -59,7 +59,9 @@ class RulePreview:
         )
         self._dry_run.load(config.rules, traffic.names, scripts)
 
-        for result in self._dry_run.evaluate(traffic.read_samples(with_packets="packet" in self._dry_run.stages)):
+        with_packets = "packet" in self._dry_run.stages
+        samples = traffic.read_samples(with_packets=with_packets, with_messages=self._dry_run.needs_messages)
+        for result in self._dry_run.evaluate(samples):
             if isinstance(result, MessageResult):
                 self._add_message(result)
             else:

@@ -1,0 +1,57 @@
+"""A dry run shows each message with all its entries, and decodes packets only where the database cannot tell them."""
+
+import pytest
+
+from raftmon.monitor.dry_run import entries
+from raftmon.monitor.raft.database.store import KEPT_VALUE, MOST_TIMES
+from raftmon.monitor.recorder.message_sink import decode_capture
+from raftmon.monitor.rules.replay import replay
+from tests.driver.analysis.captures.made_captures import write_capture
+from tests.monitor.raft.wire import STREAM_ANSWER, Wire, chunk, entry, frame, put, raftpb, stream_request
+
+REPEATS = MOST_TIMES + 2
+
+
+def append(term, *values):
+    log = [entry(term, index, put(b"k", value)) for index, value in enumerate(values, start=2)]
+    return chunk(frame(raftpb(3, term=term, log_term=1, index=1, entries=log)))
+
+
+def record(folder, segments):
+    wire = Wire()
+    packets = []
+    for side, payload in [("client", stream_request()), *(("server", each) for each in (STREAM_ANSWER, *segments))]:
+        packets.append(wire.packet(side, payload))
+        wire.seq[side] += len(payload)
+    return write_capture(folder / "packets.pcapng", [(10**18 + at * 10**7, each) for at, each in enumerate(packets)])
+
+
+def list_values(source):
+    values = []
+    replay(lambda view: values.append(view.values), source, on="messages")
+    return values
+
+
+def test_entries_that_were_left_out_come_from_their_stored_copies(tmp_path, monkeypatch):
+    capture = record(tmp_path, [append(2, b"a", b"b")] * REPEATS + [append(2, b"a", b"b", b"c")])
+    monkeypatch.setattr(entries, "Decoder", lambda **_: pytest.fail("decoded again"))
+    assert list_values(capture) == [(b"a", b"b")] * REPEATS + [(b"a", b"b", b"c")]
+
+
+def test_an_index_that_two_entries_had_comes_from_the_packets(tmp_path):
+    capture = record(tmp_path, [append(2, b"old")] * REPEATS + [append(3, b"new")] * REPEATS)
+    assert list_values(capture) == [(b"old",)] * REPEATS + [(b"new",)] * REPEATS
+
+
+def test_an_entry_that_differs_from_its_copies_comes_from_the_packets(tmp_path):
+    capture = record(tmp_path, [append(2, b"a")] * REPEATS + [append(2, b"falsified")])
+    assert list_values(capture)[-1] == (b"falsified",)
+
+
+def test_long_values_are_whole_if_there_are_packets(tmp_path):
+    first, second = b"x" * (KEPT_VALUE + 1), b"y" * (KEPT_VALUE + 1)
+    capture = record(tmp_path, [append(2, b"short") + append(3, first) + append(4, second)])
+    assert list_values(capture) == [(b"short",), (first,), (second,)]
+
+    decode_capture(capture, tmp_path / "messages.sqlite")
+    assert list_values(tmp_path / "messages.sqlite") == [(b"short",), (first[:-1],), (second[:-1],)]
