@@ -12,7 +12,7 @@ import hashlib
 import os
 import sys
 import sysconfig
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -82,17 +82,27 @@ def _take_fingerprint(folder: Path) -> str | None:
     """Return a digest of a run's files and of the code. None if the code on disk may not be the code that runs."""
     try:
         shipped = [file for source_folder in _SOURCE_FOLDERS for file in _list_files(source_folder)]
-        # Readers of the database create its empty write-ahead log.
-        recorded = [(path, status) for path, status in _list_files(folder.resolve()) if status.st_size]
         packages_ns = os.stat(sysconfig.get_path("purelib")).st_mtime_ns
     except OSError:
         return None
     source = [(path, status) for path, status in shipped if path.endswith(_SOURCE_SUFFIXES)]
-    if any(status.st_ctime_ns > IMPORTED_NS for _, status in source):
+    recorded = describe_files(folder)
+    if recorded is None or any(status.st_ctime_ns > IMPORTED_NS for _, status in source):
+        return None
+    return hashlib.sha256(repr((sys.version, packages_ns, _describe(source), recorded)).encode()).hexdigest()
+
+
+def describe_files(folder: Path) -> str | None:
+    """Return a text that changes with any recorded file of a run. None if they cannot be listed."""
+    try:
+        # Readers of the database create its empty write-ahead log.
+        return _describe((path, status) for path, status in _list_files(folder.resolve()) if status.st_size)
+    except OSError:
         return None
 
-    files = sorted((path, status.st_ino, status.st_size, status.st_mtime_ns) for path, status in source + recorded)
-    return hashlib.sha256(repr((sys.version, packages_ns, files)).encode()).hexdigest()
+
+def _describe(files: Iterable[tuple[str, os.stat_result]]) -> str:
+    return repr(sorted((path, status.st_ino, status.st_size, status.st_mtime_ns) for path, status in files))
 
 
 def _list_files(folder: Path | str) -> Iterator[tuple[str, os.stat_result]]:

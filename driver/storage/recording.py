@@ -48,6 +48,7 @@ from raftmon.setup.util.run_log import RunLog
 
 with deferred_imports():
     from raftmon.driver.histories.readers.formats import read_history
+    from raftmon.driver.storage.derived import DerivedResults
     from raftmon.driver.storage.faults import group_acts, list_acts, list_logged_faults
     from raftmon.driver.storage.monitor_config import read_monitor_config
     from raftmon.driver.storage.older_runs.counters import upgrade_counters
@@ -109,6 +110,11 @@ class Recording:
         recording = cls() if history.meta.folder is None else cls(RunFolder(history.meta.folder))
         recording.history = history
         return recording
+
+    @cached_property
+    def derived(self) -> DerivedResults:
+        """The results that are slow to compute. Without ``derived.json``, they last as long as this recording."""
+        return DerivedResults(self.folder.path)
 
     @cached_property
     def config(self) -> Config:
