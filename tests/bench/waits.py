@@ -1,30 +1,30 @@
 """What a user waits for in the three jobs: ``python -m tests.bench.waits [--only PART,PART]``, on a quiet machine.
 
-run      the default run, and questions about it, relative to the same questions about a tiny run
-long     the same for a run that is ten times as long
-first    the default run without compiled modules, as in a new checkout
-appends  decoding a leader's repeated large appends, without compiled modules
-capture  explain --html of the default run's packets, 20 times over
+run       the default run, and questions about it, relative to the same questions about a tiny run
+long      the same for a run that is ten times as long
+features  the CPU time of each feature through each interface, on both runs; --beside compares another checkout
+first     the default run without compiled modules, as in a new checkout
+appends   decoding a leader's repeated large appends, without compiled modules
+capture   explain --html of the default run's packets, 20 times over
 """
 
 from __future__ import annotations
 
 import argparse
-import os
 import struct
-import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import NamedTuple
 
 from raftmon.driver.cli.console import machine
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
 from raftmon.monitor.packets.capture_reader import read_capture
+from tests.bench.features import Workload, select_features, tabulate
+from tests.bench.installations import Cost, Installation
 from tests.monitor.raft import wire
 
 _QUESTIONS = (("messages", "--where", "kind ~ Vote"), ("timeline",), ("explain",))
@@ -32,17 +32,6 @@ _PCAP_HEADER = struct.pack("<IHHiIII", 0xA1B23C4D, 2, 4, 0, 0, 1 << 18, 101)  # 
 _SEGMENT_BYTES = 1448
 _APPENDS = 848
 _MISSED_ENTRIES = 2000
-
-
-class Cost(NamedTuple):
-    """What a command took. ``memory_mb`` is the peak of its largest process."""
-
-    seconds: float
-    cpu_s: float
-    memory_mb: float
-
-    def __str__(self) -> str:
-        return f"{self.seconds:.2f} s, {self.cpu_s:.2f} CPU s, {self.memory_mb:.0f} MB"
 
 
 def write_capture(path: Path, packets: Iterable[tuple[int, bytes]]) -> None:
@@ -84,12 +73,25 @@ class Benchmark:
     def __init__(self, options: argparse.Namespace, folder: Path) -> None:
         self._options = options
         self._folder = folder
+        self._own = Installation(options.raftmon.absolute().parent, folder)
+        self._other = options.beside and Installation(options.beside.absolute() / ".venv" / "bin", folder)
 
     def measure_run(self) -> None:
         self._ask_questions(self._default_run)
 
     def measure_long(self) -> None:
-        self._ask_questions(self._record("long", 10 * self._options.seconds))
+        self._ask_questions(self._long_run)
+
+    def measure_features(self) -> None:
+        installations = [self._own, *filter(None, [self._other])]
+        workloads = [Workload(self._default_run, 1)]
+        if not self._options.usual_only:
+            workloads.append(Workload(self._long_run, 10))
+        for installation in installations:
+            code = "from raftmon.setup.speedups.loader import *; print(sum(map(is_built, TWINS)), 'of', len(TWINS))"
+            print(f"{installation.programs}: {installation.evaluate(code)} modules are compiled")
+        for row in tabulate(select_features(self._options.features), installations, workloads, self._options.rounds):
+            print(row, flush=True)
 
     def measure_first(self) -> None:
         self._record("interpreted", self._options.seconds, interpreted=True)
@@ -112,13 +114,19 @@ class Benchmark:
         return self._record("default", self._options.seconds)
 
     @cached_property
+    def _long_run(self) -> RunFolder:
+        return self._record("long", 10 * self._options.seconds)
+
+    @cached_property
     def _tiny_run(self) -> str:
         self._call("run", "--duration", 3, "--rate", 10, "--fault", "none", "--store", "tiny")
         return "tiny/latest"
 
     def _record(self, name: str, load_s: int, *, interpreted: bool = False) -> RunFolder:
-        cost = self._call("run", "--seed", 1, "--duration", load_s, "--store", name, interpreted=interpreted)
         run = RunFolder(self._folder / name / "latest")
+        if run.is_run:  # from an earlier call with the same --folder
+            return run
+        cost = self._call("run", "--seed", 1, "--duration", load_s, "--store", name, interpreted=interpreted)
         at_s = {event["event"]: event["time_ns"] / 1e9 for event in json_lines(run.events)}
         print(f"the {name} run, by its {load_s} s of load: {cost.seconds / load_s:.2f} ({cost.seconds:.1f} s)")
         stopping_s = at_s["cluster down"] - at_s["workload ended"]
@@ -138,24 +146,8 @@ class Benchmark:
         print(f"  listing all {count:,} messages: {self._call('messages', run.path)}")
 
     def _call(self, *arguments: object, interpreted: bool = False) -> Cost:
-        """Run a command of raftmon. End the benchmark if it fails."""
-        command = [str(self._options.raftmon.absolute()), *map(str, arguments)]
-        environment = dict(os.environ)
-        for name in ("PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED"):  # users do not set them
-            environment.pop(name, None)
-        if interpreted:
-            environment["RAFTMON_INTERPRETED"] = "1"
-
-        log = self._folder / "output.log"
-        with log.open("wb") as output:
-            began_s = time.monotonic()
-            process = subprocess.Popen(command, cwd=self._folder, env=environment, stdout=output, stderr=output)
-            _, status, usage = os.wait4(process.pid, 0)
-            seconds = time.monotonic() - began_s
-        process.returncode = os.waitstatus_to_exitcode(status)
-        if process.returncode:
-            raise SystemExit(f"{' '.join(command)} ended with {process.returncode}:\n{log.read_text()[-3000:]}")
-        return Cost(seconds, usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024)
+        variables = {"RAFTMON_INTERPRETED": "1"} if interpreted else {}
+        return replace(self._own, variables=variables).call("raftmon", *arguments)
 
 
 def _format_size(path: Path) -> str:
@@ -165,6 +157,7 @@ def _format_size(path: Path) -> str:
 _PARTS = {
     "run": Benchmark.measure_run,
     "long": Benchmark.measure_long,
+    "features": Benchmark.measure_features,
     "first": Benchmark.measure_first,
     "appends": Benchmark.measure_appends,
     "capture": Benchmark.measure_capture,
@@ -175,11 +168,15 @@ def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", default=",".join(_PARTS), metavar="PART,PART")
-    parser.add_argument("--rounds", type=int, default=3, help="of each question")
+    parser.add_argument("--rounds", type=int, default=3, help="of each question and feature")
     parser.add_argument("--seconds", type=int, default=20, help="of the default run's load")
     parser.add_argument("--copies", type=int, default=20, help="of its packets in the large capture")
     parser.add_argument("--appends", type=int, default=_APPENDS)
     parser.add_argument("--raftmon", type=Path, default=Path(sys.executable).with_name("raftmon"), help="the command")
+    parser.add_argument("--beside", type=Path, metavar="CHECKOUT", help="time its features too, with its own .venv")
+    parser.add_argument("--features", default="", metavar="REGEX", help="only those whose names contain this")
+    parser.add_argument("--usual-only", action="store_true", help="do not time the features on the long run")
+    parser.add_argument("--folder", type=Path, help="keep the runs there, and use those that it has")
     options = parser.parse_args()
     parts = options.only.split(",")
     if unknown := set(parts) - set(_PARTS):
@@ -187,7 +184,9 @@ def main() -> None:
 
     print(machine(), flush=True)
     with tempfile.TemporaryDirectory(prefix="raftmon-waits-") as folder:
-        benchmark = Benchmark(options, Path(folder))
+        kept = (options.folder or Path(folder)).absolute()
+        kept.mkdir(exist_ok=True)
+        benchmark = Benchmark(options, kept)
         for part in parts:
             _PARTS[part](benchmark)
             sys.stdout.flush()
