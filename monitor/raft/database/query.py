@@ -15,14 +15,14 @@ import orjson
 
 from raftmon.monitor.raft.database.where import SqlCondition, parse_where
 from raftmon.monitor.raft.message import CONDITIONAL, LEADER_KINDS, WRITE
-from raftmon.monitor.raft.treatment import RuleEffect, parse_treatment
+from raftmon.monitor.raft.treatment import Fate, RuleEffect, parse_treatment
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _MAX_UNANSWERED = 10_000
 _ALL = SqlCondition("1", {})
-_IF_DELAYED = f"CASE action WHEN '{RuleEffect.DELAY_PACKET}' THEN verdict END"
+_ARRIVAL = f"arrival, late_ns, CASE action WHEN '{RuleEffect.DELAY_PACKET}' THEN verdict END"
 MESSAGE_COLUMNS = (
     "m.id, m.time_ns, m.kind, m.source, m.target, m.term, m.log_term, m.log_index, m.commit_index, m.entries, "
     "m.first_index, m.last_index, m.reject, m.reject_hint, m.context, m.snapshot_index, m.snapshot_term, m.grp, "
@@ -334,8 +334,10 @@ def _heartbeat_intervals(connection: sqlite3.Connection, selected: SqlCondition)
     )
 
 
-def _read_delay_ms(verdict: str | None) -> float:
-    """Return for how long rules delayed a message's packet after it was recorded."""
+def _find_delay_ms(fate: str | None, late_ns: int | None, verdict: str | None) -> float | None:
+    """Return how long after it was recorded a message arrived, by its ``_ARRIVAL``. None if it is not known to have."""
+    if fate is not None:
+        return (late_ns or 0) / 1e6 if fate == Fate.LATE else None
     return parse_treatment(verdict).delay_ms if verdict else 0.0
 
 
@@ -347,8 +349,8 @@ def _append_round_trips(connection: sqlite3.Connection, selected: SqlCondition) 
     # (leader, follower, group) -> the channel, and the last index and time of each unanswered append
     waiting: dict[tuple[Any, ...], tuple[int, list[tuple[int, int]]]] = {}
     times: list[tuple[str, float]] = []
-    for time_ns, kind, source, target, index, last_index, group, channel, verdict in connection.execute(
-        f"SELECT time_ns, kind, source, target, log_index, last_index, grp, channel, {_IF_DELAYED} FROM messages WHERE "
+    for time_ns, kind, source, target, index, last_index, group, channel, *arrival in connection.execute(
+        f"SELECT time_ns, kind, source, target, log_index, last_index, grp, channel, {_ARRIVAL} FROM messages WHERE "
         f"(kind = 'MsgApp' AND entries > 0 AND {selected.sql}) OR (kind = 'MsgAppResp' AND reject = 0) "
         "OR kind = 'MsgSnap' ORDER BY id",
         selected.parameters,
@@ -362,12 +364,12 @@ def _append_round_trips(connection: sqlite3.Connection, selected: SqlCondition) 
             if len(unanswered) < _MAX_UNANSWERED:
                 unanswered.append((last_index, time_ns))
             waiting[source, target, group] = (channel, unanswered)
-        elif (target, source, group) in waiting:  # a response, which goes from the follower to the leader
+        elif (target, source, group) in waiting and (delay_ms := _find_delay_ms(*arrival)) is not None:  # a response
             append_channel, unanswered = waiting[target, source, group]
             still_open = []
             for sent_index, sent_ns in unanswered:
                 if sent_index <= index:
-                    times.append((_name_link(target, source), (time_ns - sent_ns) / 1e6 + _read_delay_ms(verdict)))
+                    times.append((_name_link(target, source), (time_ns - sent_ns) / 1e6 + delay_ms))
                 else:
                     still_open.append((sent_index, sent_ns))
             waiting[target, source, group] = (append_channel, still_open)
@@ -378,17 +380,17 @@ def _heartbeat_round_trips(connection: sqlite3.Connection, selected: SqlConditio
     """Return the time from the oldest unanswered heartbeat to the response with its context, per link, in ms."""
     sent_ns: dict[tuple[Any, ...], int] = {}  # by (leader, follower, context, group)
     times: list[tuple[str, float]] = []
-    for time_ns, kind, source, target, context, group, verdict in connection.execute(
-        f"SELECT time_ns, kind, source, target, context, grp, {_IF_DELAYED} FROM messages "
+    for time_ns, kind, source, target, context, group, *arrival in connection.execute(
+        f"SELECT time_ns, kind, source, target, context, grp, {_ARRIVAL} FROM messages "
         f"WHERE (kind = 'MsgHeartbeat' AND {selected.sql}) OR kind = 'MsgHeartbeatResp' ORDER BY id",
         selected.parameters,
     ):
         if kind == "MsgHeartbeat":
             sent_ns.setdefault((source, target, context, group), time_ns)
-        else:
+        elif (delay_ms := _find_delay_ms(*arrival)) is not None:
             start_ns = sent_ns.pop((target, source, context, group), None)
             if start_ns is not None:
-                times.append((_name_link(target, source), (time_ns - start_ns) / 1e6 + _read_delay_ms(verdict)))
+                times.append((_name_link(target, source), (time_ns - start_ns) / 1e6 + delay_ms))
     return _summarise_by_link(times)
 
 

@@ -4,6 +4,7 @@ from raftmon.driver.analysis.messages.unanswered import find_unanswered
 from raftmon.driver.cli import main
 from raftmon.monitor.raft.database.query import statistics
 from raftmon.monitor.raft.database.store import MessageStore, open_store
+from raftmon.monitor.raft.treatment import Fate
 from tests.driver.analysis.messages.recordings import acknowledge, announce, append, record
 from tests.monitor.raft.wire import message
 
@@ -44,3 +45,17 @@ def test_a_round_trip_includes_the_delay_of_its_response(tmp_path):
 
     stats = statistics(open_store(store.path))
     assert [stats[f"{kind}_round_trip_ms"]["n1->n2"]["max"] for kind in ("append", "heartbeat")] == [200, 230]
+
+
+def test_a_round_trip_ends_when_a_response_arrives(tmp_path):
+    store = MessageStore(tmp_path / "messages.sqlite")
+    for follower, fate, late_ns in (("n2", Fate.LATE, 200_000_000), ("n3", Fate.LOST, None)):
+        store.add(append("n1", follower, 2, 7))
+        store.add(announce("n1", follower, 2, 0))
+        for response in (acknowledge(follower, "n1", 2, 7), message("MsgHeartbeatResp", follower, "n1")):
+            store.set_fate(store.add(response), None, False, fate, late_ns, ())
+    store.finish((), {}, ())
+
+    stats = statistics(open_store(store.path))
+    for kind in ("append", "heartbeat"):
+        assert {link: times["max"] for link, times in stats[f"{kind}_round_trip_ms"].items()} == {"n1->n2": 200}
