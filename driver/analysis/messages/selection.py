@@ -215,7 +215,7 @@ def _read_messages(
             message["would"] = preview.get_actions(row["id"])
         yield message
     if is_empty:
-        note("no recorded message matches")
+        note("no recorded message matches" if preview is None else "the rules would act on no selected message")
 
 
 def _select_rows(

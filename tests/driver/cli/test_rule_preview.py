@@ -35,6 +35,13 @@ def test_modifiers_count_on_the_whole_recording_and_filters_select_the_output(ca
     assert "t1 would never become active" in notes
 
 
+def test_a_rule_that_never_acts_is_not_said_to_match_nothing(capsys):
+    listed, notes = run(capsys, "--rule", "MsgApp drop every 1000000")
+    assert listed == []
+    assert "the rules would act on no selected message" in notes
+    assert "no recorded message matches" not in notes
+
+
 def test_a_packet_rule_is_shown_at_the_messages_in_its_packets(capsys):
     (write,), _ = run(capsys, "--where", "key = L0_000003")
     changed, notes = run(capsys, "--rule", 'rewrite "L0_000003" to "short"')
