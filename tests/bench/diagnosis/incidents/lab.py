@@ -15,15 +15,13 @@ from typing import TypeVar
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.network.namespaces import in_namespace
 from raftmon.setup.util.waiting import eventually
+from tests.bench.diagnosis.generated.tcpdump_fault import FILTER
 from tests.bench.diagnosis.incidents.cases import Incident
 from tests.bench.diagnosis.incidents.certificates import Authority
 from tests.bench.diagnosis.incidents.member import Member, RequestFailed
 from tests.bench.diagnosis.incidents.network import create_hosts
 
 T = TypeVar("T")
-
-FILTER = "tcp port 2380 or icmp or icmp6"
-"""As in docs/reference/causes.md."""
 
 
 class NoEffect(Exception):

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import contextlib
-import io
 import json
 import sys
 from collections import Counter
@@ -14,8 +12,8 @@ from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver import cli
 from raftmon.driver.wrapping import print_columns
+from tests.bench.diagnosis.generated import explain_all
 from tests.bench.diagnosis.incidents.cases import HEALTHY, SETS, Incident, load_incidents
 from tests.bench.diagnosis.incidents.record import Recording
 from tests.bench.diagnosis.incidents.scoring import Outcome, judge
@@ -34,10 +32,7 @@ class Case:
 
 def explain(capture: Path, addresses: dict[str, str]) -> dict[str, Any] | None:
     """Return the answer of ``raftmon explain --json``, or None if it refuses the capture."""
-    names = [f"--node={name}={address}" for name, address in addresses.items()]
-    with contextlib.redirect_stdout(io.StringIO()) as output, contextlib.redirect_stderr(io.StringIO()):
-        status = cli.main(["explain", str(capture), "--json", *names])
-    return json.loads(output.getvalue()) if status == 0 else None
+    return explain_all.explain([str(capture), *(f"--node={name}={address}" for name, address in addresses.items())])
 
 
 def _score_captures(incident: Incident, arguments: argparse.Namespace) -> Iterator[Case]:
