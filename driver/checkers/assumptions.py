@@ -9,14 +9,13 @@ correct: see ``FINDINGS_STAND``.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, ClassVar, NamedTuple
 
 import numpy as np
 
 from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, FINDINGS_STAND, Result, Valid
 from raftmon.driver.checkers.peers import APART_ADVICE, apart, apart_sentence
-from raftmon.driver.checkers.run_config import read_run_config
 from raftmon.driver.checkers.zones.observations import CAS, FUNCTIONS, READ, WRITE, Observations, observe
 from raftmon.driver.histories.history import (
     MONOTONIC,
@@ -30,7 +29,6 @@ from raftmon.driver.histories.history import (
     is_pair,
 )
 from raftmon.driver.histories.operation import LAST_READS, NEVER
-from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.fidelity import Disturbance, Spoils, count_unrecorded, find_disturbances
 from raftmon.monitor.stored_counters import Counters
@@ -69,16 +67,20 @@ class BrokenAssumption(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Assumptions:
-    """Checks what the other checkers assume about a history: valid if every assumption holds, otherwise unknown."""
+    """Checks what the other checkers assume about a history: valid if every assumption holds, otherwise unknown.
+
+    ``recording`` is that of the history's run. By default it is read from the history's folder, if there is one.
+    """
 
     name: str = ASSUMPTIONS_NAME
+    recording: Recording | None = field(default=None, repr=False, compare=False)
     stops_by_itself: ClassVar[bool] = True
     linear: ClassVar[bool] = True
     """The check is much faster than reading the history, so ``check_safely`` starts no child process for it."""
 
     def check(self, history: History) -> Result:
         """Check every assumption."""
-        broken = list(broken_assumptions(history))
+        broken = list(broken_assumptions(history, self.recording or Recording.of_history(history)))
         details: dict[str, Any] = {
             "broken": [{"assumption": violation.assumption, "sentence": violation.sentence} for violation in broken]
         }
@@ -95,14 +97,15 @@ class Assumptions:
         return Result(Valid.UNKNOWN, self.name, sentence, details).with_advice(advice)
 
 
-def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
+def broken_assumptions(history: History, recording: Recording) -> Iterator[BrokenAssumption]:
     """Yield every assumption that does not hold for ``history``.
 
     Some assumptions hold only for runs of raftmon: an empty store, unique values, a monitor that lost nothing. They are
     checked only if the history is in a run's folder.
     """
+    config = recording.config
     if not len(history):
-        yield _explain_empty_history(history)
+        yield _explain_empty_history(config.clients_connected)
     elif not np.any(history.columns.outcome == OUTCOME_OK):
         error = _first_error(history.columns)
         reason = f"; the first error: {str(error)[:200]}" if error else ""
@@ -115,7 +118,6 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
         if problems:
             more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""
             yield BrokenAssumption(name, f"{problems[0]}{more}")
-    config = read_run_config(history)
     if config.capture_gap:
         yield BrokenAssumption(READABLE, config.capture_gap, _RUN_AGAIN)
 
@@ -123,13 +125,11 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
     if history.meta.folder is not None and config.settings.workload == "register" and not config.settings.programs:
         yield from _check_register_workload(history)
     if history.meta.folder is not None:
-        recording = Recording.open(history.meta.folder)
-        yield from _check_one_cluster(recording, config)
-        yield from _check_fidelity(history, recording.counters)
+        yield from _check_one_cluster(recording)
+        yield from _check_fidelity(history, recording)
 
 
-def _explain_empty_history(history: History) -> BrokenAssumption:
-    were_connected = read_run_config(history).clients_connected
+def _explain_empty_history(were_connected: bool | None) -> BrokenAssumption:
     if were_connected is None:
         return BrokenAssumption(NOT_EMPTY, "it has no operation")
     if were_connected:
@@ -196,11 +196,13 @@ def _check_empty_start(columns: Columns, seen: Observations) -> Iterator[BrokenA
             return
 
 
-def _check_one_cluster(recording: Recording, config: Config) -> Iterator[BrokenAssumption]:
+def _check_one_cluster(recording: Recording) -> Iterator[BrokenAssumption]:
     """Yield a broken assumption if the nodes never exchanged packets, unless the system needs no communication."""
-    nodes = config.nodes
-    if len(nodes) < 2 or config.peers_talk is False:
+    nodes = recording.config.nodes
+    if len(nodes) < 2 or recording.config.peers_talk is False:
         return
+    if recording.is_live:
+        return  # its capture is not complete yet
 
     counters = recording.counters
     if not counters.links:
@@ -214,10 +216,10 @@ def _check_one_cluster(recording: Recording, config: Config) -> Iterator[BrokenA
         yield BrokenAssumption(ONE_CLUSTER, apart_sentence(groups), APART_ADVICE)
 
 
-def _check_fidelity(history: History, counters: Counters) -> Iterator[BrokenAssumption]:
+def _check_fidelity(history: History, recording: Recording) -> Iterator[BrokenAssumption]:
     """Yield what made the recording incomplete, according to monitor.json. Slowness alone does not."""
+    counters, settings = recording.counters, recording.settings
     disturbances = disturbances_of(history, counters)
-    settings = read_run_config(history).settings
     # A test and a scenario have no planned duration, and check their history while the monitor runs.
     if not counters and settings.monitored and settings.duration_s:
         why = "there is no monitor.json: the run is still live, or was killed"

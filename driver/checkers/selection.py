@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from raftmon.driver.checkers.assumptions import Assumptions
 from raftmon.driver.checkers.base import Checker
 from raftmon.driver.checkers.registry import CHECKERS, checker, checker_kind, checker_kinds
-from raftmon.driver.checkers.run_config import read_run_config
 from raftmon.driver.checkers.supported_operations import (
     READ_ONLY,
     Understanding,
@@ -18,6 +17,7 @@ from raftmon.driver.checkers.zones.observations import FUNCTIONS
 from raftmon.driver.histories.functions import READS
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import was_there
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.trust import check_code
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file
@@ -46,38 +46,48 @@ def _restricted_checker(name: str, level: str | None = None) -> Understanding:
 
 
 def checkers_for(
-    workload: str, history: History | None = None, *, level: str | None = None, trusted: bool = False
+    workload: str,
+    history: History | None = None,
+    *,
+    level: str | None = None,
+    trusted: bool = False,
+    recording: Recording | None = None,
 ) -> list[Checker]:
     """Return the ``Assumptions`` checker, and the checkers for a workload's histories.
 
     If no checker lists the workload, the checkers are guessed from the history. Without a history, registers are
     assumed. ``level`` is the isolation level for transactions. It defaults to the level that the run's system promises.
     Raises InputError if a checker does not exist, or if it is a Python file that the run names and the run is not
-    ``trusted``.
+    ``trusted``. ``recording`` is as for ``Assumptions``.
     """
+    if recording is None and history is not None:
+        recording = Recording.of_history(history)
+
     # A system's "promises" replace a workload's usual checker by another one, such as local-reads for register.
-    promised = {} if history is None or level is not None else read_run_config(history).promises
+    promised = {} if recording is None or level is not None else recording.config.promises
     names = tuple(dict.fromkeys(str(promised.get(name, name)) for name in judges(workload)))
     if history is not None:
         check_code([name for name in names if is_file(name)], history.meta.source, trusted=trusted)
     if not names and history is not None:
-        return checkers_for_history(history, level=level)
+        return checkers_for_history(history, level=level, recording=recording)
     return [
-        Assumptions(),
+        Assumptions(recording=recording),
         *restrict_checkers([_restricted_checker(name, level) for name in names or ("register",)], history),
     ]
 
 
-def checkers_for_history(history: History, *, level: str | None = None) -> list[Checker]:
+def checkers_for_history(
+    history: History, *, level: str | None = None, recording: Recording | None = None
+) -> list[Checker]:
     """Return the ``Assumptions`` checker, and the checkers guessed from the history's functions.
 
     If none fits, a checker is added that reports this.
     """
     names = _guess_checker_names(history)
     if not names:
-        return [Assumptions(), UnsupportedFunctions(tuple(CHECKERS))]
+        return [Assumptions(recording=recording), UnsupportedFunctions(tuple(CHECKERS))]
     return [
-        Assumptions(),
+        Assumptions(recording=recording),
         *restrict_checkers([_restricted_checker(name, level) for name in names], history, guessed=True),
     ]
 

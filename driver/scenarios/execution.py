@@ -11,7 +11,7 @@ import msgspec
 
 from raftmon.adapters.registry import with_servers
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
-from raftmon.driver.analysis.verdict.explanations import explain_run
+from raftmon.driver.analysis.verdict.judge import judge
 from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, Play
@@ -20,9 +20,10 @@ from raftmon.driver.scenarios.scenario import CouldNotSetUp
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import Explanation, Results, RunFacts, ScenarioRow
+from raftmon.driver.storage.results import Results, ScenarioRow
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.testing.judging import complete_recording
 from raftmon.setup.binaries.servers import ServerMissing
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
@@ -64,7 +65,7 @@ class ScenarioExecution:
         self.scenario = loaded.scenario
         self.request = request
         self._loaded = loaded
-        self._judged_facts = RunFacts()
+        self._stage: Stage | None = None  # once it has been played on
 
     def run(self) -> AttemptResult:
         """Make the attempt. Raises InputError if the scenario asks for an impossible cluster."""
@@ -97,7 +98,10 @@ class ScenarioExecution:
             stage = Stage(self.scenario, run, self._loaded.folder, on_control=self.request.is_control)
             with contextlib.closing(stage):
                 ending = call_play(self._loaded.play, stage)
-        self._judged_facts = stage.judged_facts
+                if run.facts.ended_ns is None:  # ``stage.broken`` has seen more, because it waits for the nodes
+                    run.end_work()
+                    run.note_processes()
+        self._stage = stage
 
         # raftmon's own scenarios wait for each condition that they need, and keep further rules as guards.
         is_users = self._loaded.folder is not None
@@ -151,22 +155,39 @@ class ScenarioExecution:
         return {"workload": self.scenario.workload}, about
 
     def conclude(self, folder: RunFolder, result: AttemptResult) -> None:
-        """Add the explanations of a reproduced bug to ``result``, save ``results.json``, and clean up the folder."""
-        explanations: list[Explanation] = []
+        """Save the run's verdict, add the causes of a reproduced bug to ``result``, and clean up the folder."""
+        results = self._judge(folder, self._make_row(result))
+        is_shown = result["outcome"] == AttemptOutcome.SHOWN
+        result["blame"] = [explanation.blame for explanation in results.explanations if is_shown]
         recording = Recording(folder)
-        if result["outcome"] == AttemptOutcome.SHOWN:
-            recording.facts = self._judged_facts
-            with contextlib.suppress(RaftmonError):  # its anomalies may be neither in the history nor on the wire
-                explanations = explain_run(recording)
-        result["blame"] = [explanation.blame for explanation in explanations]
         forged = recording.messages.execute(_FORGED) if recording.has_messages else ()
         result["forged"] = [sentence for (sentence,) in forged]
         result["ended_s"] = time.time()
 
-        scenario = self.scenario
-        about = {"name": scenario.name, "title": scenario.title, "needs": scenario.needs, "sources": scenario.sources}
-        row = msgspec.convert(about | result, ScenarioRow)
-        # With the facts, ``raftmon check`` finds what ``stage.broken`` found about the nodes.
-        save_results(folder, Results(**self._judged_facts.list_facts(), scenario=row, explanations=explanations))
+        results.scenario = self._make_row(result)
+        save_results(folder, results)
         # Remove the nodes' data unless it is evidence. Three nodes of etcd leave 370 MB, most of it zeros.
         tidy(folder, valid=result["outcome"] == AttemptOutcome.NOT_SHOWN, keep=False)
+
+    def _make_row(self, result: AttemptResult) -> ScenarioRow:
+        scenario = self.scenario
+        about = {"name": scenario.name, "title": scenario.title, "needs": scenario.needs, "sources": scenario.sources}
+        return msgspec.convert(about | result, ScenarioRow)
+
+    def _judge(self, folder: RunFolder, outcome: ScenarioRow) -> Results:
+        """Return the verdict of all checks. A scenario has the liberties of a test, and fails if it shows its bug."""
+        if self._stage is None:  # the cluster did not start, or did not stop
+            return Results()
+
+        activity = self._stage.cluster.activity
+        activity.workload = activity.workload or self.scenario.workload
+        activity.liberties.has_failed = outcome.outcome != AttemptOutcome.NOT_SHOWN
+        facts = self._stage.cluster.run.facts
+        try:
+            complete_recording(folder, facts, activity)
+            recording = Recording(folder)
+            recording.facts = facts
+            recording.results = Results(scenario=outcome)
+            return judge(recording)
+        except RaftmonError as error:  # what the scenario itself has found does not depend on the checks
+            return Results(**facts.list_facts(), error=str(error))

@@ -70,7 +70,6 @@ class Stage:
         self.cluster = TestCluster(run)
         self.monitor = TestMonitor(self.cluster)
         self.clients = TestClients(self.cluster)
-        self.judged_facts = RunFacts()  # those that ``broken`` saw last
         self._scenario_folder = folder
         self._last_output_by_node: dict[str, str] = {}
 
@@ -96,6 +95,7 @@ class Stage:
         if not self.inner.adapter.name.startswith("etcd"):
             raise RaftmonError(f"{self.inner.adapter.name} has no etcd API: use stage.client")
 
+        self.cluster.activity.note_program()
         api_class = by_name("raftmon.adapters.etcd.api:EtcdApi")
         find_endpoint = by_name("raftmon.adapters.etcd.endpoint:find_endpoint")
         client: EtcdApi = api_class(find_endpoint(self.inner.adapter, self.inner.topology.host(node)), timeout_s)
@@ -119,7 +119,8 @@ class Stage:
 
     def _record_workload(self, workload: str | None) -> Recording:
         """Return the recording so far. It names the workload, so that ``raftmon check`` uses the same checkers."""
-        update_settings(self.inner.folder, workload=workload or self.scenario.workload)
+        self.cluster.activity.workload = workload or self.scenario.workload
+        update_settings(self.inner.folder, workload=self.cluster.activity.workload)
         return Recording.so_far(self.inner.folder, RunFacts())
 
     def violation(self, invariant: str | None = None) -> str | None:
@@ -207,7 +208,6 @@ class Stage:
         self._observe_nodes(waits=RECOVERY in checkers or not checkers, lifts=RECOVERY in checkers)
         caught_up(folder.path)
         recording = self._run.open_recording()
-        self.judged_facts = recording.facts
         complete_facts(folder, recording.facts)
 
         results = run_checks(recording, of_history, only=checkers and (ASSUMPTIONS_NAME, *checkers)).results
@@ -306,6 +306,7 @@ class Stage:
 
     def address(self, node: str) -> str:
         """Return the IP address at which clients reach a node."""
+        self.cluster.activity.note_program()
         return self.inner.topology.host(node).address
 
     def peer_address(self, node: str) -> str:
@@ -328,6 +329,7 @@ class Stage:
                 f"the adapter {adapter.name} has no native client: use stage.client, or connect to stage.address"
             )
 
+        self.cluster.activity.note_program()
         client = adapter.native(self.inner.topology.host(node), timeout_s)
         close = getattr(client, "close", None)
         if callable(close):

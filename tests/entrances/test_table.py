@@ -208,6 +208,7 @@ def check_stored_run(folder):
     """Return the verdict of ``raftmon check`` on a project's latest run, and that of each check of the cluster."""
     command = [sys.executable, "-m", "raftmon", "check", "--json"]
     answer = json.loads(subprocess.run(command, cwd=folder, capture_output=True, check=False).stdout)
+    assert json.loads((Path(folder, answer["file"]) / "results.json").read_text())["valid"] == answer["valid"]
     return answer["valid"], {name: row["valid"] for name, row in answer["checkers"].items() if name != "test"}
 
 

@@ -11,11 +11,10 @@ from raftmon.driver.analysis.anomalies.known_bugs import known_bugs_of, versions
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.local_reads import LocalReads
 from raftmon.driver.checkers.register import RegisterChecker
-from raftmon.driver.checkers.run_config import read_run_config
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
-from raftmon.driver.storage.config import StoredSettings
+from raftmon.driver.storage.config import Config, StoredSettings
 from raftmon.driver.storage.crashes import KNOWN_CRASH
 from raftmon.driver.storage.results import Explanation, NoteRow
 
@@ -57,9 +56,8 @@ def allows_reads(system: str, history: History) -> bool:
     return check_safely(LocalReads(), history.with_operations(operations)).valid is Valid.YES
 
 
-def is_due_to_local_reads(result: Result, history: History) -> bool:
+def is_due_to_local_reads(result: Result, history: History, config: Config) -> bool:
     """Whether an invalid result has only stale reads, and the system's options asked for reads without a quorum."""
-    config = read_run_config(history)
     if config.reads != "local" or has_stale_reads(config.settings.system):  # these get ``note_documented``
         return False
     if result.checker == RegisterChecker().name:

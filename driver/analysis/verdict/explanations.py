@@ -66,7 +66,7 @@ def _explain_cluster(recording: Recording, results: Sequence[Result]) -> list[Ex
             explanations[position] = structs.replace(explanation, blame="; ".join(crashes))
 
     # Beside any other anomaly, a read that seems stale may show a lost write.
-    if all(is_due_to_local_reads(result, history) for result in results):
+    if all(is_due_to_local_reads(result, history, recording.config) for result in results):
         system = format_system_title(recording.config)
         blame = f"{system} answers reads without a quorum, so a stale read is not a server bug"
         explanations = [

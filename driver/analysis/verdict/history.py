@@ -28,7 +28,7 @@ def choose_checkers(
     if test is not None and not test.is_checked:
         return []  # there may be no history
     history = select_recorded_keys(recording)
-    return checkers_for(workload or get_workload(recording), history, level=level, trusted=trusted)
+    return checkers_for(workload or get_workload(recording), history, level=level, trusted=trusted, recording=recording)
 
 
 def get_workload(recording: Recording) -> str:

@@ -78,7 +78,10 @@ def check_history(
 
 def _select_checkers(recording: Recording, config: CheckConfig) -> list[Checker]:
     if config.checkers:
-        return [Assumptions(), *chosen_checkers(config.checkers, select_recorded_keys(recording), level=config.level)]
+        return [
+            Assumptions(recording=recording),
+            *chosen_checkers(config.checkers, select_recorded_keys(recording), level=config.level),
+        ]
     return choose_checkers(recording, level=config.level, trusted=config.trusted)
 
 

@@ -48,12 +48,15 @@ def judge(recording: Recording, *, trusted: bool = True) -> Results:
     recording.history = columns_only
 
     results = _add_verdict(_measure(recording), recording, answers)
+    results.scenario = recording.results.scenario
     if recording.facts.liberties is None:
+        # This compares times with and without faults. The clients of a test or a scenario need not work during both.
         results.checkers[AVAILABILITY] = measure_availability(recording, results, answers.results).to_row()
-    else:  # availability compares times with and without faults, and a test's clients need not work during both
+    elif results.scenario is None:
         results.test = recording.results.test or TestRow(left_out=sorted([AVAILABILITY, *answers.left_out]))
 
-    explainable = [result for result in answers.results if result.checker not in ABOUT_NODES]
+    in_summary = () if results.scenario else ABOUT_NODES  # a scenario has no summary that would name a crash
+    explainable = [result for result in answers.results if result.checker not in in_summary]
     results.explanations = explain_anomalies(recording, explainable)
     _add_remarks(results, recording, answers)
     return results

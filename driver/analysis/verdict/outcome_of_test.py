@@ -1,6 +1,7 @@
 """Makes the outcome of a test part of the verdict on its run, also when the run is checked or explained again.
 
 What a test asserts cannot be repeated from the recording, so it is stored, and counts as one more checker.
+The same holds for what a scenario's ``play`` returns.
 """
 
 from __future__ import annotations
@@ -10,17 +11,31 @@ from msgspec import structs
 from raftmon.driver.checkers.base import TEST_NAME, Result, Valid, combine
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import Explanation, Results, TestRow
+from raftmon.driver.storage.results import Explanation, Results, ScenarioRow, TestRow
 
 
 def check_test(recording: Recording) -> list[Result]:
     """Return the outcome of the run's test, if it had one."""
+    if recording.results.scenario is not None:
+        return [_result_of_scenario(recording.results.scenario)]
     if recording.results.test is not None:
         return [result_of_test(recording.results.test)]
     if recording.facts.liberties is None:
         return []
     # The outcome depends on the verdict, so ``add_test`` replaces this. A test can pass if no other check applies.
     return [Result(Valid.YES, TEST_NAME, "valid: the test has ended")]
+
+
+def _result_of_scenario(scenario: ScenarioRow) -> Result:
+    """Return what a scenario's own code found. A bug that was shown is a failed test."""
+    match scenario.outcome:
+        case "shown":
+            finding = (scenario.sentence or "").removeprefix("invalid: ")
+            return Result(Valid.NO, TEST_NAME, f"invalid: the scenario showed its bug: {finding}")
+        case "not shown":
+            return Result(Valid.YES, TEST_NAME, "valid: the scenario did not show its bug")
+        case _:
+            return Result(Valid.UNKNOWN, TEST_NAME, f"unknown: the scenario was not set up: {scenario.sentence}")
 
 
 def result_of_test(test: TestRow) -> Result:

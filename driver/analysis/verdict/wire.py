@@ -12,6 +12,7 @@ from typing import Any
 
 import orjson
 
+from raftmon.adapters.hooks import LOCAL_READS
 from raftmon.driver.analysis.verdict.final_log import find_final_terms
 from raftmon.driver.analysis.verdict.history import get_workload, select_recorded_keys
 from raftmon.driver.analysis.verdict.log_gaps import find_log_gaps
@@ -321,7 +322,16 @@ def _compare_with_log(recording: Recording) -> list[Result]:
     codec_error = str(decoder_counts.get("unparsed_first") or "")
     last_write_ns = max((write.end_ns for write in history if write.f in ("write", "cas") and write.ok), default=0)
     gaps = {group: find_log_gaps(connection, group, last_write_ns) for group in {put.group for put in puts}}
-    wire = Wire(puts, complete=complete, foreign=foreign, unsaid=unsaid, not_understood=codec_error, gaps=gaps)
+    local_reads = recording.config.promises.get("register") == LOCAL_READS
+    wire = Wire(
+        puts,
+        complete=complete,
+        foreign=foreign,
+        unsaid=unsaid,
+        not_understood=codec_error,
+        gaps=gaps,
+        local_reads=local_reads,
+    )
     results = [check_safely(wire, history)]
     # RevisionReads derives each value from the log, so it needs all writes. The workload's own checker needs no log.
     if workload == "reads" and not results[0].details.get("unseen"):

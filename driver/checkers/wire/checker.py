@@ -23,10 +23,8 @@ from heapq import heappop, heappush
 from itertools import accumulate
 from typing import Any, NamedTuple
 
-from raftmon.adapters.hooks import LOCAL_READS
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.run_config import read_run_config
 from raftmon.driver.histories.byte_text import RECORDED_BYTES
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
@@ -241,7 +239,7 @@ class Wire:
     unreadable message. ``details``: ``entries``, ``writes``, ``reads``, ``repeated`` (pairs left out), ``unsaid``,
     ``truncated`` (entries whose values were compared only as far as they are recorded), ``unseen`` (writes that may
     be in a gap). ``gaps`` has for each group the index at which each gap ends, and a time by which it had ended.
-    If the run's system promises local reads, only the final reads must be up to date.
+    With ``local_reads``, only the final reads must be up to date.
     """
 
     name = "wire"
@@ -259,6 +257,7 @@ class Wire:
         unsaid: Sequence[str] = (),
         not_understood: str = "",
         gaps: Mapping[str, Mapping[int, int]] | None = None,
+        local_reads: bool = False,
     ) -> None:
         """Keep the recorded log, and prepare the reason to give if gaps in it make the verdict unknown.
 
@@ -266,6 +265,7 @@ class Wire:
         """
         self._committed = committed
         self._gaps = gaps or {}
+        self._local_reads = local_reads
         self._complete = complete
         self._fully_decoded = complete and not foreign
         self._initial = same_text(initial)
@@ -299,12 +299,11 @@ class Wire:
             log = log_of_key.get(same_text(operation.key), longest)
             by_log[id(log)].append(operation)
 
-        local_reads = read_run_config(history).promises.get("register") == LOCAL_READS
         repeated = 0
         for log in logs:
             log_writes = [operation for operation in by_log[id(log)] if operation.f != "read"]
             log_reads = [operation for operation in by_log[id(log)] if operation.f == "read"]
-            repeated += self._compare(log, log_writes, log_reads, findings, local_reads=local_reads)
+            repeated += self._compare(log, log_writes, log_reads, findings, local_reads=self._local_reads)
 
         return self._build_result(findings, logs, writes, reads, repeated)
 

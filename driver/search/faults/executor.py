@@ -18,7 +18,7 @@ from raftmon.driver.analysis.verdict.checks import Kind, run_checks
 from raftmon.driver.analysis.verdict.history import choose_checkers
 from raftmon.driver.analysis.verdict.invariants import new_violations
 from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
-from raftmon.driver.checkers.base import Valid
+from raftmon.driver.checkers.base import INVARIANTS_NAME, Result, Valid, combine
 from raftmon.driver.run.cluster.health import has_lasting_rules, nodes_answering
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import RunPlan, make_plan
@@ -27,6 +27,7 @@ from raftmon.driver.search.faults.generator import Schedule, keeps_warm
 from raftmon.driver.search.messages.in_flight import FaultInterval, mark, states_since
 from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.driver.storage.results import CheckerRow
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -61,6 +62,8 @@ class FaultTrialResult:
     """Whether there is trouble although the system promises to survive the faults."""
     faults: list[FaultRecord] = field(default_factory=list)
     began_ns: int | None = None
+    checkers: dict[str, CheckerRow] = field(default_factory=dict)
+    """The results of all checks, if the trial failed."""
     history: bytes = b""
     """The contents of history.jsonl, if the trial failed."""
     config: Config = field(default_factory=Config)
@@ -144,13 +147,16 @@ class FaultExecutor:
         recording = trial.open_recording()
         checkers = choose_checkers(recording, trusted=True)
         results = run_checks(recording, checkers, only=(Kind.HISTORY, Kind.NODES)).results
-        failing = {result.checker: result.sentence for result in results if result.valid is Valid.NO}
         if violations:
-            failing["invariants"] = f"invalid: {violations[0]}"
+            results.append(Result(Valid.NO, INVARIANTS_NAME, f"invalid: {violations[0]}"))
+        failing = {}
+        if combine(results) is Valid.NO:  # a broken assumption voids the findings
+            failing = {result.checker: result.sentence for result in results if result.valid is Valid.NO}
 
         fault_errors = (record.error for record in records if record.error)
         return FaultTrialResult(
             failing=failing,
+            checkers={result.checker: result.to_row() for result in results} if failing else {},
             states=frozenset(states),
             trouble=trouble or next(fault_errors, None),
             unrecovered=trouble is not None and must_recover,

@@ -14,7 +14,7 @@ from msgspec import structs
 
 from raftmon.driver.analysis.verdict.checks import list_checks
 from raftmon.driver.analysis.verdict.explanations import explain_run
-from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, Valid
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.search.corpus import Corpus, Guide
 from raftmon.driver.search.engine.budget import Turn
@@ -253,14 +253,15 @@ def _save_as_run(trial: FaultTrialResult, config: RunConfig, store: Path) -> Pat
     save_config(folder, structs.replace(trial.config, settings=StoredSettings(**config.to_json()), nodes={}))
     folder.history.write_bytes(trial.history)
 
-    checkers = {name: Result(Valid.NO, name, sentence).to_row() for name, sentence in trial.failing.items()}
+    # Only the history is checked again. All else, also whether the monitor missed anything, needs the warm cluster.
+    settled_checks = [ASSUMPTIONS_NAME, *(check.name for check in list_checks(()))]
     results = Results(
         valid=Valid.NO,
-        checkers=checkers,
+        checkers=trial.checkers,
         faults=trial.faults,
         began_ns=trial.began_ns,
         settings=StoredSettings(**config.to_json()),
-        settled_checks=[check.name for check in list_checks(())],  # all but those of the history
+        settled_checks=settled_checks,
     )
     save_results(folder, results)
     return folder.path

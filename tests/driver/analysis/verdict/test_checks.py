@@ -8,13 +8,13 @@ from raftmon.driver.analysis.verdict.explanations import explain_run
 from raftmon.driver.analysis.verdict.history import choose_checkers
 from raftmon.driver.analysis.verdict.history_check import CheckConfig, check_history
 from raftmon.driver.analysis.verdict.judge import judge
-from raftmon.driver.checkers.base import Valid, combine
+from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.search.faults.executor import FaultTrialResult
 from raftmon.driver.search.faults.search import _save_as_run
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import ExitKind, ExitRow, Results, ScenarioRow
+from raftmon.driver.storage.results import ExitKind, ExitRow, Liberties, Results, ScenarioRow
 from raftmon.driver.storage.results_writer import save_facts, save_results
 from raftmon.driver.storage.run_folder import FACTS, RESULTS
 from tests.driver.analysis.verdict.test_verdict_assembly import Run
@@ -62,17 +62,32 @@ def test_a_check_that_is_not_selected_does_not_run(run):
 def test_the_stored_run_of_a_scenario_has_the_crash_that_it_found(run, checkers):
     save_results(run.folder, Results(**crash_a_node(run).list_facts(), scenario=ScenarioRow(outcome="shown")))
 
-    assert check_again(run.folder.path, checkers=checkers) == (Valid.NO, ["recovery"])
+    assert check_again(run.folder.path, checkers=checkers) == (Valid.NO, ["test", "recovery"])
     assert [explanation.checker for explanation in explain_run(Recording(run.folder))] == ["recovery"]
 
 
+@pytest.mark.parametrize(
+    ("outcome", "verdict"), [("shown", Valid.NO), ("not shown", Valid.YES), ("could not be set up", Valid.UNKNOWN)]
+)
+def test_the_outcome_of_a_scenario_is_a_part_of_its_verdict(run, outcome, verdict):
+    recording = Recording(run.folder)
+    recording.facts = structs.replace(run.facts, liberties=Liberties(), settled_checks=[])
+    recording.results = Results(scenario=ScenarioRow(outcome=outcome, sentence="said"))
+    results = judge(recording)
+    save_results(run.folder, results)
+
+    assert (results.valid, results.test) == (verdict, None)
+    assert check_again(run.folder.path) == (verdict, [] if verdict is Valid.YES else ["test"])
+
+
 def test_a_saved_trial_keeps_a_finding_whose_messages_stayed_with_its_cluster(run, tmp_path):
+    found = Result(Valid.NO, "invariants", "invalid: n1 votes twice")
     trial = FaultTrialResult(
-        failing={"invariants": "invalid: n1 votes twice"},
+        checkers=Recording(run.folder).results.checkers | {"invariants": found.to_row()},
         history=run.folder.history.read_bytes(),
         config=Recording(run.folder).config,
     )
-    path = _save_as_run(trial, RunConfig(monitored=False), tmp_path / "found")
+    path = _save_as_run(trial, RunConfig(), tmp_path / "found")
 
     assert check_again(path) == (Valid.NO, ["invariants"])
     assert [explanation.checker for explanation in explain_run(Recording.open(path))] == ["invariants"]

@@ -6,9 +6,8 @@ from raftmon.driver.analysis.verdict.documented import is_due_to_local_reads, no
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
-from raftmon.driver.storage.config import Config, StoredSettings, save_config
+from raftmon.driver.storage.config import Config, StoredSettings
 from raftmon.driver.storage.results import Explanation, KnownBugRow
-from raftmon.driver.storage.run_folder import RunFolder
 
 
 def make_operation(at_ns, f, value, process=0, outcome=Outcome.OK, **more):
@@ -61,11 +60,10 @@ def test_a_crash_is_named_by_its_message_and_version(version, message, is_known)
         ("local", make_operation(30, "read", 9, process=LAST_READS[0]), False),
     ],
 )
-def test_options_for_local_reads_excuse_only_stale_reads(reads, last, is_excused, tmp_path):
+def test_options_for_local_reads_excuse_only_stale_reads(reads, last, is_excused):
     history = History([make_operation(10, "write", 1), make_operation(20, "write", 2), last])
-    history.meta.folder = tmp_path
-    save_config(RunFolder(tmp_path), Config(reads=reads, settings=StoredSettings(system="etcd")))
-    assert is_due_to_local_reads(Result(Valid.NO, "register", ""), history) == is_excused
+    config = Config(reads=reads, settings=StoredSettings(system="etcd"))
+    assert is_due_to_local_reads(Result(Valid.NO, "register", ""), history, config) == is_excused
 
 
 @pytest.mark.parametrize(
@@ -78,9 +76,7 @@ def test_options_for_local_reads_excuse_only_stale_reads(reads, last, is_excused
         ("revision-reads", ["stale"], False),
     ],
 )
-def test_local_reads_excuse_no_lost_write(checker, anomalies, is_excused, tmp_path):
-    history = History([])
-    history.meta.folder = tmp_path
-    save_config(RunFolder(tmp_path), Config(reads="local", settings=StoredSettings(system="etcd")))
+def test_local_reads_excuse_no_lost_write(checker, anomalies, is_excused):
+    config = Config(reads="local", settings=StoredSettings(system="etcd"))
     result = Result(Valid.NO, checker, "", {"anomalies": dict.fromkeys(anomalies, 1)})
-    assert is_due_to_local_reads(result, history) == is_excused
+    assert is_due_to_local_reads(result, History([]), config) == is_excused

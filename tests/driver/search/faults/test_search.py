@@ -12,6 +12,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.cli import explore as command
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.scenarios.loader import load_scenario
@@ -51,7 +52,8 @@ class Cluster:
         names = {fault.name for fault in faults}
         failing = {"register": "invalid: stale"} if self.broken and self.broken <= names else {}
         odd = "n1 ended by itself" if self.odd_every and number % self.odd_every == 0 else None
-        return FaultTrialResult(failing, frozenset({*names, str(len(faults))}), trouble=odd)
+        checkers = {name: Result(Valid.NO, name, sentence).to_row() for name, sentence in failing.items()}
+        return FaultTrialResult(failing, frozenset({*names, str(len(faults))}), trouble=odd, checkers=checkers)
 
     def close(self) -> None:
         self.closed = True
