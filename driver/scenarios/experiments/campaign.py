@@ -24,7 +24,7 @@ from raftmon.driver.scenarios.experiments.published import (
     Measurements,
     why_not,
 )
-from raftmon.driver.scenarios.experiments.tables import read_csv, write_csv
+from raftmon.driver.scenarios.experiments.tables import format_seconds, read_csv, write_csv
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentSettings
 from raftmon.driver.storage.output_kinds import has_content
 from raftmon.driver.trials.ledger import Entry, Ledger, open_ledger
@@ -134,10 +134,9 @@ def _describe_result(result: ExperimentResult) -> str:
     if measured is None:
         return f"could not be set up: {result.why}"
 
-    length = qualify(f"{measured.whole_outage_ms / 1000:.1f} s", at_least=measured.is_lower_bound)
-    outage = f"longest outage {length}" if measured.whole_outage_ms else "no outage"
+    length = qualify(f"{format_seconds(measured.whole_outage_ms)} s", at_least=measured.is_lower_bound)
     elections = f"{measured.won} of {measured.elections} elections won"
-    return f"{outage}, {measured.terms} + {measured.terms_after} terms, {elections}, {result.verdict}"
+    return f"longest outage {length}, {measured.terms} + {measured.terms_after} terms, {elections}, {result.verdict}"
 
 
 def _plan_attempts(config: CampaignConfig) -> Iterator[Attempt]:

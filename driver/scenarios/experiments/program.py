@@ -11,6 +11,7 @@ from msgspec import structs
 
 from raftmon.driver.analysis.account.reading import require_raft
 from raftmon.driver.checkers.base import Valid
+from raftmon.driver.histories.outages import answer_times, longest_silence_ms
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.faults.registry import plan_schedule
 from raftmon.driver.run.finish import conclude
@@ -116,11 +117,14 @@ class ExperimentExecution(ScenarioExecution):
             return
 
         history = read_history(folder.path)
-        facts = structs.replace(self._program.facts, began_ns=int(history.columns.call_ns.min()))
+        began_ns = int(history.columns.call_ns.min())
+        facts = structs.replace(self._program.facts, began_ns=began_ns)
         results = conclude(folder, facts, open_event_log(folder.events, "driver"), keep_data=False)
         measured = asdict(measure(successes(history), window, require_raft(Recording(folder))))
         row = summarize_results(results)
-        measured["longest_outage_ms"] = row.outage_ms
+        # The results leave out a short outage, but the better system often has only those.
+        gap_ms = longest_silence_ms(answer_times(history), began_ns, window.end_ns)
+        measured["longest_outage_ms"] = row.outage_ms or round(gap_ms, 1)
 
         verdict = results.valid
         anomaly = None if verdict is Valid.YES else row.sentence

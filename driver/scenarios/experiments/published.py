@@ -41,7 +41,8 @@ class Measurements:
     - ``elections``, ``won``: candidacies that began after the cut, and those that won. ``leaders``: how often a node
       became the leader in that time
     - ``outage_at_least``: ``outage_after_ms`` is a lower bound, because an outage had not ended when clients stopped
-    - ``longest_outage_ms``: the longest outage in the run's own results, which may span the heal. Older rows lack it
+    - ``longest_outage_ms``: the longest time without an answer, which may span the heal. Older rows lack it, or
+      have 0 for a short one
     """
 
     outage_ms: float
@@ -60,14 +61,12 @@ class Measurements:
     @property
     def whole_outage_ms(self) -> float:
         """The longest outage, or for an older row its longer part."""
-        if self.longest_outage_ms is None:
-            return max(self.outage_ms, self.outage_after_ms)
-        return self.longest_outage_ms
+        return self.longest_outage_ms or max(self.outage_ms, self.outage_after_ms)
 
     @property
     def is_lower_bound(self) -> bool:
         """Whether the outage may have been longer than ``whole_outage_ms``."""
-        return self.outage_at_least or self.longest_outage_ms is None
+        return self.outage_at_least or not self.longest_outage_ms
 
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> Measurements:

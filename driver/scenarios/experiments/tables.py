@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 
 from raftmon.driver.escaping import markdown_table
-from raftmon.driver.histories.outages import qualify
+from raftmon.driver.histories.outages import OUTAGE_MS, qualify
 from raftmon.driver.scenarios.experiments.published import EXPERIMENTS, MEASURES, ExperimentResult, Measurements
 from raftmon.driver.trials.rows import choose_median
 from raftmon.setup.errors import InputError
@@ -27,12 +27,17 @@ def by_cell(rows: Iterable[ExperimentResult]) -> Cells:
     return group_pairs(((row.scenario, row.system), row.measured) for row in rows if row.measured is not None)
 
 
+def format_seconds(length_ms: float) -> str:
+    """Format a length as a number of seconds. A short one gets a further digit, so that it does not read as none."""
+    return f"{length_ms / 1000:.2f}" if 0 < length_ms < OUTAGE_MS else f"{length_ms / 1000:.1f}"
+
+
 def spread(values: Sequence[float], *, seconds: bool = False, style: str = "g") -> str:
     """Format the median, with the range if the values differ: ``1.9 (1.2–2.4)``. ``seconds``: convert ms to s."""
     if not values:
         return "–"
     numbers = (choose_median(values), min(values), max(values))
-    median, lowest, highest = (f"{number / 1000:.1f}" if seconds else f"{number:{style}}" for number in numbers)
+    median, lowest, highest = (format_seconds(number) if seconds else f"{number:{style}}" for number in numbers)
     return median if lowest == highest else f"{median} ({lowest}–{highest})"
 
 
@@ -124,8 +129,8 @@ def _format_medians(runs: Sequence[Measurements], rows: Sequence[ExperimentResul
     after_ms = statistics.median(run.outage_after_ms for run in runs)
     terms = statistics.median(run.terms + run.terms_after for run in runs)
     warning = " (*invalid*)" if any(row.verdict == "invalid" for row in attempts) else ""
-    after = qualify(f"{after_ms / 1000:.1f}", at_least=any(run.outage_at_least for run in runs))
-    return f"{during_ms / 1000:.1f} / {after}; {terms:g}{warning}"
+    after = qualify(format_seconds(after_ms), at_least=any(run.outage_at_least for run in runs))
+    return f"{format_seconds(during_ms)} / {after}; {terms:g}{warning}"
 
 
 def _describe_load(rows: Sequence[ExperimentResult]) -> str:

@@ -151,7 +151,7 @@ def test_a_cell_is_a_median_with_its_spread():
 
 def test_the_table_says_medians_what_was_invalid_and_what_could_not_be_set_up():
     text = markdown(PLAYED, "Linux.", "pictures/x.svg")
-    assert "| `haoc21` | 2.0 / 0.2; 4 (*invalid*) | not set up |" in text
+    assert "| `haoc21` | 2.0 / 0.20; 4 (*invalid*) | not set up |" in text
     assert "(pictures/x.svg)" in text
     assert "In 1 of the 3 runs it was noted how busy the machine was: some process waited for a processor 40 %" in text
 
