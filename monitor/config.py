@@ -5,11 +5,11 @@ from __future__ import annotations
 import ipaddress
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import orjson
+import msgspec
 
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import free_memory
@@ -145,24 +145,14 @@ class MonitorConfig:
 
     def to_json(self) -> bytes:
         """Return the configuration as a JSON object."""
-        return orjson.dumps(asdict(self), option=orjson.OPT_INDENT_2)
+        return msgspec.json.format(msgspec.json.encode(self))
 
     @classmethod
     def from_json(cls, text: bytes, where: str) -> MonitorConfig:
         """Parse the output of ``to_json``. Raises InputError that names ``where`` and the mistake."""
         try:
-            values = orjson.loads(text)
-            if not isinstance(values, dict):
-                raise TypeError("it is not a JSON object")
-            known = {field.name for field in fields(cls)}
-            if unknown := sorted(set(values) - known):
-                raise TypeError(f"it has unknown fields: {', '.join(unknown)}")
-
-            values["hosts"] = tuple(MonitoredHost(**host) for host in values["hosts"])
-            for name in ("rules", "scripts", "rule_options", "codecs", "setup_rules"):
-                values[name] = tuple(values.get(name, ()))
-            return cls(**values)
-        except (orjson.JSONDecodeError, TypeError, KeyError) as error:
+            return msgspec.json.decode(text, type=cls)
+        except msgspec.DecodeError as error:
             raise InputError(f"{where} is not a monitor's configuration: {error}") from error
 
 

@@ -41,10 +41,10 @@ def test_links_are_every_directed_pair_in_the_hosts_order():
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        (b"{", "unexpected end"),
-        (b"[]", "not a JSON object"),
-        (b'{"queues": 1}', "unknown fields: queues"),
-        (b'{"queue": 1}', "'hosts'"),
+        (b"{", "truncated"),
+        (b"[]", "Expected `object`"),
+        (b'{"queue": "one"}', "$.queue"),
+        (b'{"queue": 1}', "`hosts`"),
     ],
 )
 def test_a_wrong_file_is_named_with_what_is_wrong(text, words):
