@@ -13,7 +13,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftmon.driver.analysis.report.report import name_faults, name_rules
+from raftmon.driver.analysis.report.report import name_planned_faults, name_rules
 from raftmon.driver.analysis.report.templates import render
 from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.checkers.base import Valid
@@ -224,7 +224,7 @@ _FOLDER_TIME = "%Y%m%dT%H%M%S.%fZ"
 class _Outcome(NamedTuple):
     """What the store's index does not know of a run.
 
-    ``worked_s`` is less than planned if the run ended early. ``faults`` are needed for a test, which has no schedule.
+    ``worked_s`` is less than planned if the run ended early.
     """
 
     reason: str = ""
@@ -244,17 +244,11 @@ def render_run_list(runs: Sequence[Mapping[str, Any]], where: str, error: str | 
         path = Path(run["path"])
         outcome = _Outcome(_WITHOUT_RESULTS if run["verdict"] == "none" else "")
         with contextlib.suppress(OSError, RaftmonError), DamageGuard(f"the outcome of {run['path']}"):
-            outcome = _read_outcome(path, (path / RESULTS).stat().st_mtime_ns)
-        rows.append(
-            (
-                run,
-                run_name(run),
-                time,
-                read_system(path),
-                name_faults(run["fault"] or ""),
-                outcome,
-            )
-        )
+            if run["verdict"] in ("none", "live"):
+                outcome = outcome._replace(faults=name_planned_faults(Recording.open(path)))
+            else:
+                outcome = _read_outcome(path, (path / RESULTS).stat().st_mtime_ns)
+        rows.append((run, run_name(run), time, read_system(path), outcome))
     return render("serve/web/runs.html", runs=rows, where=where, error=error, total=len(runs))
 
 
@@ -277,4 +271,4 @@ def _read_outcome(path: Path, _modified_ns: int) -> _Outcome:
     worked_s = math.ceil((ended_ns - began_ns) / 1e9) if began_ns and ended_ns else math.inf
     name_fault = make_fault_namer(recording.config)
     faults = dict.fromkeys(name_fault(fault.name) for fault in results.faults)
-    return _Outcome(reason, list(dict.fromkeys(rules)), worked_s, list(faults))
+    return _Outcome(reason, list(dict.fromkeys(rules)), worked_s, list(faults) or name_planned_faults(recording))
