@@ -177,8 +177,10 @@ class FaultRecord(msgspec.Struct):
     @property
     def quote(self) -> str:
         """Its name, and what it did."""
-        is_named = self.did == self.name or (self.did or "").startswith((f"{self.label}:", "rule "))
-        return self.sentence if is_named else f"{self.name}: {self.sentence}"
+        if self.is_rule or self.is_setup or self.sentence == self.name:  # a rule's sentence is made with its name
+            return self.sentence
+        lead = f"{self.name}: "
+        return lead + self.sentence.removeprefix(lead)  # some faults, also of users, introduce themselves
 
     @property
     def title(self) -> str:

@@ -179,8 +179,7 @@ def _end_with_rules(period: InForce, acts: Sequence[FaultRecord]) -> InForce:
 
 def _confine_to_calls(fault: FaultRecord, log: RunLog) -> FaultRecord:
     """Confine an operation of the API to its calls, and to the nodes that they reached."""
-    calls = [call for call in log.select(events.OperationCalled) if call.fault == fault.name]
-    calls = [call for call in calls if fault.start_ns <= call.time_ns <= (fault.stop_ns or NEVER)]
+    calls = [call for call in log.select(events.OperationCalled) if call.fault_id == fault.id]
     if not calls:
         return fault
     periods = tuple(InForce(call.time_ns - call.took_ns, call.time_ns) for call in calls)

@@ -51,8 +51,9 @@ with deferred_imports():
     from raftmon.driver.storage.derived import DerivedResults
     from raftmon.driver.storage.faults import group_acts, list_acts, list_logged_faults
     from raftmon.driver.storage.monitor_config import read_monitor_config
+    from raftmon.driver.storage.older_runs.alterations import guess_altering_rules
     from raftmon.driver.storage.older_runs.counters import upgrade_counters
-    from raftmon.driver.storage.older_runs.events import add_clock_shifts, upgrade_event
+    from raftmon.driver.storage.older_runs.events import add_clock_shifts, guess_callers, upgrade_event
     from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults
     from raftmon.driver.storage.older_runs.messages import upgrade_messages
     from raftmon.monitor.packets.capture_reader import is_capture
@@ -206,7 +207,7 @@ class Recording:
     def log(self) -> RunLog:
         """What the driver did to the nodes, and what they reported."""
         events = read_intact_lines(self.folder.events, lambda line: convert_event(upgrade_event(line)))
-        return add_clock_shifts(RunLog(events))
+        return guess_callers(add_clock_shifts(RunLog(events)))
 
     @cached_property
     def faults(self) -> list[FaultRecord]:
@@ -282,7 +283,9 @@ class Recording:
         if self.has_own_messages and not self.database.exists():
             return open_empty(self.wall_offset_ns)
         connection = open_store(self.database, self.wall_offset_ns)
-        if connection.is_older:
+        if connection.schema_version < 4:
+            guess_altering_rules(connection, self.counters)
+        if connection.schema_version < 3:
             upgrade_messages(connection, self.capture)
         return connection
 

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
-from raftmon.monitor.raft.treatment import RuleEffect, Treatment, TreatmentStep
+from raftmon.monitor.raft.treatment import RuleEffect, Treatment, TreatmentStep, name_rule
 
 _MAX_OPEN = 256  # per kind; a message that was removed permanently never completes
 _MAX_CHANGES_SHOWN = 8
@@ -42,10 +42,10 @@ class FieldChange(NamedTuple):
         return f'"{text}"' if len(value) <= _MAX_BYTES_SHOWN else f'"{text}..." of {len(value)} B'
 
 
-def describe(action: str, head: MessageHead, changes: Sequence[FieldChange] = ()) -> str:
+def describe(action: str, head: MessageHead, changes: Sequence[FieldChange] = (), rule: str = "") -> str:
     """Return the comment for one edit, such as ``drop MsgApp term 3 index 17``. ``?`` is a field missing in the header.
 
-    ``changes`` of a rewrite follow the index, as in ``(commit 17 -> 0)``. The message's position is last.
+    ``changes`` of a rewrite follow the index, as in ``(commit 17 -> 0)``. Then come its ``rule`` and the position.
     """
     term = "?" if head.term is None else head.term
     index = "?" if head.index is None else head.index
@@ -55,6 +55,7 @@ def describe(action: str, head: MessageHead, changes: Sequence[FieldChange] = ()
         if len(changes) > len(shown):
             shown.append(f"{len(changes) - len(shown)} more")
         text += f" ({'; '.join(shown)})"
+    text += name_rule(rule)
     return text if head.position is None else f"{text} at {head.position}"
 
 

@@ -4,8 +4,9 @@ A comment has two parts. The first line is the monitor's, and lists its steps, s
 If a user's function returned a ``Verdict``, its comment follows on the next lines, and is never interpreted. A capture
 stores the two parts as two comments of the packet.
 
-A step on a message ends with the message's position, as in ``at 2380>41234:77``. The line may also report deliveries by
-the monitor, which have nothing to do with the packet.
+A rewrite and a forged message name their rule, as in ``by r1``, because the receiver's reaction is blamed on it. A
+step on a message ends with the message's position, as in ``at 2380>41234:77``.
+The line may also report deliveries by the monitor, which have nothing to do with the packet.
 
 Older recordings have a user's comment in place of the monitor's line. A step therefore counts only in the monitor's
 exact words.
@@ -18,6 +19,7 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple
+from urllib.parse import quote, unquote
 
 from raftmon.monitor.raft.message import StreamPosition
 
@@ -87,15 +89,17 @@ _INSERTIONS = frozenset({RuleEffect.REWRITE, RuleEffect.DUPLICATE, RuleEffect.FO
 _MAX_STEPS_CHARS = 48 << 10  # a comment has 64 KiB, and may get reports of deliveries too
 _RANK = {effect: rank for rank, effect in enumerate(RuleEffect)}
 _POSITION = r"(?P<source_port>\d{1,5})>(?P<target_port>\d{1,5}):(?P<seq>\d{1,10})(?:\+(?P<number>\d{1,9}))?"
+_BY_RULE = r"(?: by (?P<rule>\S{1,999}))?"
 _FORGED = (
     r"forged (?P<kind>\w+) (?P<source>\S{1,99})->(?P<target>\S{1,99}) term (?P<term>\d{1,20})"
     r" log_term (?P<log_term>\d{1,20}) index (?P<index>\d{1,20}) commit (?P<commit>\d{1,20}) reject (?P<reject>[01])"
+    rf"{_BY_RULE}"
 )
 _REPORT = re.compile(rf"monitor (?P<outcome>delivered|gave up) (?:{_POSITION}|{_FORGED}) (?P<us>\d{{1,15}}) us ago")
 _EDIT = re.compile(
     r"(?P<text>(?P<effect>drop|delay|duplicate|hold|forge|rewrite|replay|wait) (?P<kind>\w+)"
     r" term (?P<term>\d{1,20}|\?) index (?P<index>\d{1,20}|\?)(?: \([^)]*\))?)(?: #(?P<ordinal>\d{1,9}))?"
-    rf"(?: at {_POSITION})?"
+    rf"{_BY_RULE}(?: at {_POSITION})?"
 )
 _PACKET_STEPS = {
     RuleEffect.DROP_PACKET: re.compile(r"drop|reject|loss|loss burst|rate: queue full"),
@@ -115,7 +119,7 @@ _EXPORTED_MESSAGES = re.compile(r"; Msg\w+ \S+->\S+ term .*")  # `raftmon export
 
 
 class ForgedMessage(NamedTuple):
-    """A message that the monitor wrote in the name of ``source``."""
+    """A message that the monitor wrote in the name of ``source``. Older recordings lack its ``rule``."""
 
     kind: str
     source: str
@@ -125,11 +129,12 @@ class ForgedMessage(NamedTuple):
     log_index: int
     commit: int
     reject: bool
+    rule: str = ""
 
     def __str__(self) -> str:
         return (
             f"forged {self.kind} {self.source}->{self.target} term {self.term} log_term {self.log_term}"
-            f" index {self.log_index} commit {self.commit} reject {self.reject:d}"
+            f" index {self.log_index} commit {self.commit} reject {self.reject:d}{name_rule(self.rule)}"
         )
 
 
@@ -150,7 +155,8 @@ class TreatmentStep:
     """One thing that the monitor did. ``text`` is for display.
 
     The step of a message rule has its message's ``position``, ``kind``, ``term`` and ``index`` (None: not in its
-    header). Older recordings have no position, but an ``ordinal`` among the equal messages of the packet.
+    header). Older recordings have no position, but an ``ordinal`` among the equal messages of the packet. Only
+    a rewrite has a ``rule``.
 
     A step on the packet has no ``kind``. ``splices`` is whether a splicer changed the packet.
     ``delay_ms`` is the time for which the step delayed the packet. ``rejects`` is whether it answered with a reset.
@@ -170,6 +176,7 @@ class TreatmentStep:
     position: StreamPosition | None = None
     splices: bool = False
     is_of_rate: bool = False
+    rule: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,6 +220,11 @@ def describe_delay(delay_ns: int, cause: str = "") -> str:
     return f"{verb} {delay_ns / 1e6:.3f} ms"
 
 
+def name_rule(rule: str) -> str:
+    """Return the words by which a step names its rule, if it has one. A comma or a space would end the name."""
+    return f" by {quote(rule, errors='replace')}" if rule else ""
+
+
 def has_too_many_steps(comment: str) -> bool:
     """Whether the monitor's line of a comment may not fit into the recording."""
     return len(comment) > _MAX_STEPS_CHARS and "\n" not in comment[:_MAX_STEPS_CHARS]
@@ -254,7 +266,8 @@ def _parse_report(match: re.Match[str]) -> DeliveryReport:
     if message is None:
         kind, source, target = match.group("kind", "source", "target")
         term, log_term, index, commit = map(int, match.group("term", "log_term", "index", "commit"))
-        message = ForgedMessage(kind, source, target, term, log_term, index, commit, match["reject"] == "1")
+        rule = unquote(match["rule"] or "")
+        message = ForgedMessage(kind, source, target, term, log_term, index, commit, match["reject"] == "1", rule)
     return DeliveryReport(message, match["outcome"] == "delivered", int(match["us"]) * 1000)
 
 
@@ -265,8 +278,9 @@ def _parse_step(part: str) -> TreatmentStep:
         index = None if edit["index"] == "?" else int(edit["index"])
         ordinal = int(edit["ordinal"] or 1)
         position = _parse_position(edit)
+        rule = unquote(edit["rule"] or "")
         return TreatmentStep(
-            RuleEffect(edit["effect"]), edit["text"], edit["kind"], term, index, ordinal, position=position
+            RuleEffect(edit["effect"]), edit["text"], edit["kind"], term, index, ordinal, position=position, rule=rule
         )
 
     for effect, pattern in _PACKET_STEPS.items():

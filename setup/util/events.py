@@ -394,6 +394,7 @@ class OperationCalled(RunEvent):
     fault: str
     nodes: list[str]
     took_ns: int
+    fault_id: str = ""
 
 
 @_event("clock shifted")

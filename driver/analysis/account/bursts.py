@@ -18,7 +18,6 @@ from raftmon.driver.analysis.messages.voters import RecordedVoters
 from raftmon.driver.histories.operation import NEVER
 from raftmon.monitor.raft.database.reading import read_message
 from raftmon.monitor.raft.message import LEADER_KINDS
-from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.util.events import Status
 from raftmon.setup.util.run_log import RunLog
 
@@ -78,7 +77,6 @@ class GroupTraffic:
         connection: sqlite3.Connection,
         arrivals: Arrivals,
         log: RunLog,
-        counters: Counters,
     ) -> None:
         self.name = bursts[0].group
         self.bursts = bursts
@@ -89,7 +87,6 @@ class GroupTraffic:
         self.by_term: dict[int, list[Burst]] = defaultdict(list)
         self.leaders: dict[int, Burst] = {}  # the first of each term's leader
         self._arrivals = arrivals
-        self._counters = counters
         self._received_ns: dict[int, int | None] = {}
         for burst in bursts:
             self.sent[burst.source].append(burst)
@@ -110,7 +107,7 @@ class GroupTraffic:
     def list_altered(self, node: str, since_ns: int, until_ns: int) -> list[AlteredMessage]:
         """Return the messages to a node that the monitor forged, or whose term it rewrote, between two times."""
         period_ns = (since_ns, min(until_ns, NEVER))
-        return list(list_altered(self.connection, self._counters, self.name, node, period_ns, self.find_received_ns))
+        return list(list_altered(self.connection, self.name, node, period_ns, self.find_received_ns))
 
     def find_received_ns(self, message_id: int) -> int | None:
         """Return when a message's receiver could read it, or None. A paused process reads when it resumes."""
@@ -147,7 +144,7 @@ def walk_back(bursts: Sequence[Burst], before_ns: int) -> Iterator[Burst]:
 
 
 def read_groups(
-    connection: sqlite3.Connection, waits_ns: Mapping[int, int], arrivals: Arrivals, log: RunLog, counters: Counters
+    connection: sqlite3.Connection, waits_ns: Mapping[int, int], arrivals: Arrivals, log: RunLog
 ) -> list[GroupTraffic]:
     """Return the traffic of each Raft group. ``waits_ns`` is that of a ``SendBacklog``."""
     groups: dict[str, list[Burst]] = defaultdict(list)
@@ -157,7 +154,7 @@ def read_groups(
         groups[row["grp"]].append(Burst._make((*values, written_ns)))
     if len(groups) == 1:  # otherwise, the nodes may report on another group
         groups = {name: list(_backdate_requests(bursts, log)) for name, bursts in groups.items()}
-    return [GroupTraffic(bursts, connection, arrivals, log, counters) for bursts in groups.values()]
+    return [GroupTraffic(bursts, connection, arrivals, log) for bursts in groups.values()]
 
 
 def _query_bursts(connection: sqlite3.Connection, waiting_packets: str) -> Iterator[sqlite3.Row]:

@@ -33,7 +33,6 @@ from raftmon.driver.run.faults.base import (
 )
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.util.events import OperationCalled
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.waiting import until
 
@@ -112,8 +111,7 @@ class ApiFault(OnNodes):
             try:
                 self._done.append(call())
             finally:  # a call that timed out may have kept the nodes busy too
-                took_ns = time.monotonic_ns() - call_ns
-                target.log.record(OperationCalled(fault=self.name, nodes=list(nodes), took_ns=took_ns))
+                target.record_call(self.name, nodes, time.monotonic_ns() - call_ns)
         except (RaftmonError, Unavailable, Definite, Indefinite) as error:
             self._refused.append(str(error))
 

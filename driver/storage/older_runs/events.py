@@ -7,8 +7,11 @@ from collections.abc import Mapping
 from itertools import cycle
 from typing import Any
 
+from msgspec.structs import replace
+
+from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.storage.older_runs.faults import UNKNOWN_ID
-from raftmon.setup.util.events import ClockShifted, FaultStarted
+from raftmon.setup.util.events import ClockShifted, FaultStarted, OperationCalled
 from raftmon.setup.util.run_log import RunLog
 
 _POWER_CUT = re.compile(r"(?:^|[:;] )(n\d+|[A-Za-z][\w.-]*) lost (?!nothing)(.+?)(?=; |$)")
@@ -33,6 +36,27 @@ def upgrade_event(line: Mapping[str, Any]) -> Mapping[str, Any]:
         "fault_id": fault_id,
         **line,
     }
+
+
+def guess_callers(log: RunLog) -> RunLog:
+    """Return a log in which each call of the API has the id of its fault."""
+    if all(call.fault_id for call in log.select(OperationCalled)):
+        return log
+
+    events = []
+    for event in log.written:
+        if isinstance(event, OperationCalled) and not event.fault_id:
+            event = replace(event, fault_id=_guess_caller(event, log))
+        events.append(event)
+    return RunLog(events)
+
+
+def _guess_caller(call: OperationCalled, log: RunLog) -> str:
+    """Return the first fault of that name that had not ended. Its start may be logged after its first call."""
+    for fault in log.faults:
+        if fault.started.fault == call.fault and call.time_ns <= (fault.stop_ns or NEVER):
+            return fault.started.fault_id
+    return UNKNOWN_ID
 
 
 def add_clock_shifts(log: RunLog) -> RunLog:

@@ -33,6 +33,7 @@ with deferred_imports():
     from raftmon.monitor.raft.codecs.base import Codec
     from raftmon.monitor.raft.decoder import Decoder
 
+SCHEMA_VERSION = 4
 WANTED = "messages.wanted"
 """A file next to ``messages.sqlite`` during the run. Its modification time is that of the last request."""
 _REQUEST_INTERVAL_S = 0.3
@@ -48,7 +49,7 @@ class LiveConnection(sqlite3.Connection):
     """A connection whose queries request current messages from the recorder."""
 
     folder: Path | None = None
-    is_older = False  # than ``SCHEMA_VERSION``
+    schema_version = SCHEMA_VERSION
     _last_request_s = 0.0
 
     def execute(self, sql: str, parameters: Any = (), /) -> sqlite3.Cursor:
@@ -63,8 +64,6 @@ class LiveConnection(sqlite3.Connection):
         with contextlib.suppress(sqlite3.ProgrammingError):  # the file could not be opened
             self.close()
 
-
-SCHEMA_VERSION = 3
 
 TABLES = """
 CREATE TABLE meta (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
@@ -83,8 +82,9 @@ CREATE TABLE messages (
 CREATE TABLE forged (
     id INTEGER PRIMARY KEY, time_ns INTEGER NOT NULL, kind TEXT NOT NULL, source TEXT NOT NULL, target TEXT NOT NULL,
     term INTEGER NOT NULL, log_term INTEGER NOT NULL, log_index INTEGER NOT NULL, commit_index INTEGER NOT NULL,
-    reject INTEGER NOT NULL, packet INTEGER NOT NULL, delivered INTEGER NOT NULL
+    reject INTEGER NOT NULL, packet INTEGER NOT NULL, delivered INTEGER NOT NULL, rule TEXT
 );
+CREATE TABLE rewrites (message INTEGER PRIMARY KEY REFERENCES messages(id), rule TEXT NOT NULL);
 CREATE TABLE entries (
     message INTEGER NOT NULL REFERENCES messages(id), position INTEGER NOT NULL, part INTEGER NOT NULL,
     log_index INTEGER NOT NULL, term INTEGER NOT NULL, operation TEXT NOT NULL, key TEXT, value BLOB,
@@ -171,8 +171,7 @@ def open_store(path: Path, wall_offset_ns: int = 0) -> LiveConnection:
         raise InputError(f"{path} is not a message database ({error}); make one with raftmon decode") from error
 
     text = "" if row is None else str(row[0])
-    version = check_format(path, int(text) if text.isdecimal() else text, SCHEMA_VERSION)
-    connection.is_older = version < SCHEMA_VERSION
+    connection.schema_version = check_format(path, int(text) if text.isdecimal() else text, SCHEMA_VERSION)
     table = _adapt_or_find_foreign_table(connection)
     if table is not None:
         raise InputError(
@@ -189,7 +188,7 @@ def _copy_to_run_clock(original: LiveConnection, wall_offset_ns: int) -> LiveCon
     original.backup(copy)
     convert_message_times(copy, lambda time_ns: time_ns - wall_offset_ns)
     _set_meta(copy, clock="monotonic", wall_offset_ns=wall_offset_ns)
-    copy.is_older = original.is_older
+    copy.schema_version = original.schema_version
     _adapt_or_find_foreign_table(copy)
     return copy
 
@@ -217,7 +216,7 @@ def _adapt_or_find_foreign_table(connection: LiveConnection) -> str | None:
         if set(columns) <= set(present):
             continue
         is_not_a_table = table in kinds and not present  # such as a view, which may be endless
-        if not connection.is_older or is_not_a_table:
+        if connection.schema_version == SCHEMA_VERSION or is_not_a_table:
             return table
 
         if not present:

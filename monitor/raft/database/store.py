@@ -188,6 +188,8 @@ class MessageStore:
             self._labels.add(message.source)
             self._labels.add(message.target)
             self._message_rows.add(_make_row(message_id, message, treatment, delivered))
+            if treatment is not None:
+                self._add_rewrite(message_id, treatment)
             if message.entries:
                 self._add_entries(message_id, message)
             if message.entries or message.snapshot_index:
@@ -286,10 +288,18 @@ class MessageStore:
             message_id,
         )
         self._queued.append((_UPDATE_FATE, row))
+        self._add_rewrite(message_id, treatment)
+
+    def _add_rewrite(self, message_id: int, treatment: Treatment) -> None:
+        """Queue which rule has rewritten a message, if any has."""
+        for step in treatment.steps:
+            if step.rule:
+                self._queue("rewrites", message_id, step.rule, statement="INSERT OR REPLACE")
 
     def add_forged(self, message: ForgedMessage, time_ns: int, packet: int, delivered: bool) -> None:
         """Queue a forged message. ``packet`` is the one whose comment reports it."""
-        self._queue("forged", None, time_ns, *message, packet, delivered)
+        *fields, rule = message
+        self._queue("forged", None, time_ns, *fields, packet, delivered, rule or None)
 
     def add_channels(self, channels: Iterable[Channel]) -> None:
         """Queue channels. They replace earlier versions of the same channels."""

@@ -1,11 +1,15 @@
 """When rules and faults were in force. The clients work from 100 to 900."""
 
+import json
+
 import pytest
 
+from raftmon.driver.storage.recording import Recording
 from raftmon.setup.util.events import (
     LIVE_PAGE,
     KillRequested,
     NodeKilled,
+    OperationCalled,
     RuleSignalled,
     RulesPaused,
     RulesResumed,
@@ -13,7 +17,7 @@ from raftmon.setup.util.events import (
     WorkloadEnded,
 )
 from raftmon.setup.util.run_log import RunLog
-from tests.support.faults import list_faults
+from tests.support.faults import list_faults, make_fault
 
 CUT = {"name": "cut", "rule": "n1->n2 drop", "start_ns": 200, "stop_ns": 800, "hits": 9, "links": ["n1->n2"]}
 HITS = {"name": "mine", "rule": None, "first_ns": 300, "last_ns": 400, "hits": 2}
@@ -91,3 +95,36 @@ def test_overlapping_faults_get_their_own_acts():
     }
     ends = [[set(cut.ends) for cut in fault.cuts] for fault in list_faults(rows, log, counters)]
     assert ends == [[{"n3"}], [{"n1", "n2"}]]
+
+
+def test_overlapping_operations_of_one_name_get_their_own_calls():
+    rows = [{"name": "compact", "id": fault_id, "did": "it", "start_ns": 200} for fault_id in ("f1", "f2")]
+    calls = [
+        OperationCalled(time_ns=300, took_ns=50, fault="compact", nodes=[node], fault_id=fault_id)
+        for fault_id, node in (("f1", "n1"), ("f2", "n2"))
+    ]
+    assert [fault.nodes for fault in list_faults(rows, RunLog(calls))] == [("n1",), ("n2",)]
+
+
+def test_an_older_call_belongs_to_the_fault_of_its_name_and_time(tmp_path):
+    lines = []
+    for start_ns, node in ((200, "n1"), (600, "n2")):
+        lines += [
+            {"event": "operation called", "time_ns": start_ns - 1, "fault": "compact", "nodes": [node], "took_ns": 9},
+            {"event": "fault started", "time_ns": start_ns, "fault": "compact", "sentence": "it"},
+            {"event": "fault healed", "time_ns": start_ns + 100, "fault": "compact", "sentence": "healed"},
+        ]
+    (tmp_path / "events.jsonl").write_text("".join(f"{json.dumps(line)}\n" for line in lines))
+    assert [fault.nodes for fault in Recording.open(tmp_path).faults] == [("n1",), ("n2",)]
+
+
+@pytest.mark.parametrize(
+    ("name", "owner", "did", "quote"),
+    [
+        ("rule r1", "rule", "rule r1 killed n1", "rule r1 killed n1"),
+        ("mine", "plan", "rule tables flushed", "mine: rule tables flushed"),
+        ("compact", "plan", "compact: done", "compact: done"),
+    ],
+)
+def test_a_quote_names_its_fault_once(name, owner, did, quote):
+    assert make_fault(name=name, owner=owner, did=did).quote == quote

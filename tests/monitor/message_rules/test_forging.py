@@ -18,7 +18,11 @@ def test_a_forged_message_is_announced_once_per_kind_and_recorded():
     assert transmit(*network.connect(), APPEND) == APPEND + SECOND_VOTE + VOTE
     assert announced == ["MsgVote"]
     assert network.counters() == {"packets": 1, "hits": 1, "bytes": 0, "errors": 0, "changed": 1}
-    assert network.take_reports()[0] == ("forged MsgVote n1->n2 term 2 log_term 0 index 0 commit 0 reject 0", True, 0)
+    assert network.take_reports()[0] == (
+        "forged MsgVote n1->n2 term 2 log_term 0 index 0 commit 0 reject 0 by r1",
+        True,
+        0,
+    )
 
 
 def test_a_message_that_sets_the_cluster_up_is_not_recorded():

@@ -42,7 +42,7 @@ def test_a_rewrite_changes_the_field_and_records_both_values(codec):
     network = Network(codec, "MsgVote rewrite term 10")
     caller, server = network.connect()
 
-    assert caller.send(VOTE + APPEND).comment == "rewrite MsgVote term 1 index 0 (term 1 -> 10) at 1000>9:100"
+    assert caller.send(VOTE + APPEND).comment == "rewrite MsgVote term 1 index 0 (term 1 -> 10) by r1 at 1000>9:100"
     assert server.read() == b"MsgVote term=10\n" + APPEND
     assert network.counters() == {"packets": 1, "hits": 1, "bytes": 0, "errors": 0, "changed": 1}
 

@@ -94,7 +94,7 @@ def test_a_record_from_another_version_or_no_record_is_refused(tmp_path: Path) -
     with pytest.raises(InputError, match="not a message database"):
         open_store(path)
     MessageStore(path, {"schema_version": 99}).flush()
-    with pytest.raises(InputError, match=r"x\.sqlite is of format 99, and this raftmon reads formats up to 3: use"):
+    with pytest.raises(InputError, match=r"x\.sqlite is of format 99, and this raftmon reads formats up to 4: use"):
         open_store(path)
     with pytest.raises(InputError, match="cannot write"):
         MessageStore(tmp_path / "no" / "folder.sqlite")

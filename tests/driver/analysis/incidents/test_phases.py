@@ -457,9 +457,9 @@ def test_a_slow_disk_has_the_wait_of_its_option(options, wait_ms):
     [("n3", (1000, 3000), ("defragment",)), ("n3", (200, 400), ()), ("n3", (1000, 1030), ()), ("n2", (1000, 3000), ())],
 )
 def test_an_operation_acts_from_its_call_to_its_response_on_its_nodes(explain, node, call_ms, causes):
-    row = {"name": "defragment", "did": "done", "start_ns": 200 * MS, "mechanisms": ["maintenance"]}
+    row = {"name": "defragment", "id": "f1", "did": "done", "start_ns": 200 * MS, "mechanisms": ["maintenance"]}
     start_ns, stop_ns = call_ms[0] * MS, call_ms[1] * MS
-    call = OperationCalled(fault="defragment", nodes=[node], time_ns=stop_ns, took_ns=stop_ns - start_ns)
+    call = OperationCalled(fault="defragment", fault_id="f1", nodes=[node], time_ns=stop_ns, took_ns=stop_ns - start_ns)
     assert explain("n3", 3.0, [], *list_faults([row], RunLog([call]), make_counters())).causes == causes
 
 

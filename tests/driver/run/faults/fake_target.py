@@ -15,6 +15,7 @@ from raftmon.monitor.message_rules.reach import Reach
 from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.topology import Host, Link, Topology
+from raftmon.setup.util.events import OperationCalled
 
 
 class FakeSystem:
@@ -206,6 +207,9 @@ class FakeTarget:
 
     def find_removal_ns(self, name: str) -> int | None:
         return None
+
+    def record_call(self, fault: str, nodes, took_ns: int) -> None:
+        self.log.record(OperationCalled(fault=fault, nodes=list(nodes), took_ns=took_ns))
 
     def remove_rules(self, name: str) -> None:
         self.rules.pop(name)

@@ -54,7 +54,7 @@ def test_a_rewritten_message_keeps_its_place_and_is_described() -> None:
 
     middle = received.removeprefix(VOTE).removesuffix(VOTE)
     assert read_frame(middle[4:]) == {"type": "append_entries", "term": 3, "commit_index": 123456789}
-    assert verdict.comment == "rewrite MsgHeartbeat term 3 index 0 (commit 7 -> 123456789) at 9>4000:159"
+    assert verdict.comment == "rewrite MsgHeartbeat term 3 index 0 (commit 7 -> 123456789) by r1 at 9>4000:159"
     assert bench.engine.stats()["r1"]["changed"] == 1
 
 
