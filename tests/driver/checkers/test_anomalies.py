@@ -2,7 +2,8 @@
 
 import pytest
 
-from raftmon.driver.analysis.anomalies.explain import UNKNOWN, Explanation, share_causes
+from raftmon.driver.analysis.anomalies.explain import Explanation, share_causes
+from raftmon.driver.analysis.anomalies.suspicions import UNKNOWN
 from raftmon.driver.analysis.report.pictures.counterexample import draw_counterexample
 from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.checkers.anomalies import find_offender, find_repeats

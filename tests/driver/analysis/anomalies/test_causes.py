@@ -8,8 +8,9 @@ import pytest
 
 from raftmon.driver.analysis.anomalies.collect import collect
 from raftmon.driver.analysis.anomalies.evidence import NodeRestart, ViolatingMessage
-from raftmon.driver.analysis.anomalies.explain import UNKNOWN, explain
+from raftmon.driver.analysis.anomalies.explain import explain
 from raftmon.driver.analysis.anomalies.origins import find_origin
+from raftmon.driver.analysis.anomalies.suspicions import UNKNOWN
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.older_runs.messages import add_senders
 from raftmon.driver.testing.outcomes import Ending

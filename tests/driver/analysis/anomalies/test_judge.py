@@ -16,7 +16,8 @@ from raftmon.driver.analysis.anomalies.evidence import (
     ViolatingMessage,
     WrittenEntry,
 )
-from raftmon.driver.analysis.anomalies.explain import UNKNOWN, explain
+from raftmon.driver.analysis.anomalies.explain import explain
+from raftmon.driver.analysis.anomalies.suspicions import UNKNOWN
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.storage.config import StoredSettings
 
