@@ -179,8 +179,7 @@ class FaultRecord(msgspec.Struct):
         """Its name, and what it did."""
         if self.is_rule or self.is_setup or self.sentence == self.name:  # a rule's sentence is made with its name
             return self.sentence
-        lead = f"{self.name}: "
-        return lead + self.sentence.removeprefix(lead)  # some faults, also of users, introduce themselves
+        return f"{self.name}: {self.sentence}"
 
     @property
     def title(self) -> str:

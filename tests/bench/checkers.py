@@ -31,9 +31,10 @@ from raftmon.driver.checkers.linearizability.search import search
 from raftmon.driver.checkers.registry import checker
 from raftmon.driver.histories.history import Columns, History
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.histories.synthetic import Deed, register_deeds, simulate
+from raftmon.driver.histories.synthetic import Deed, simulate
 from raftmon.driver.histories.writers import write_history
 from tests.support import shared
+from tests.support.register_deeds import register_deeds
 
 SHARED = shared.SHARED / "histories"
 

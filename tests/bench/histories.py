@@ -14,8 +14,9 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.histories.synthetic import register_deeds, simulate
+from raftmon.driver.histories.synthetic import simulate
 from raftmon.driver.histories.writers import write_history
+from tests.support.register_deeds import register_deeds
 
 CASES = ((1_000_000, "jsonl"), (100_000, "edn"))
 _MEASURED = """

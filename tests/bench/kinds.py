@@ -13,7 +13,8 @@ from typing import Any
 
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
-from raftmon.driver.histories.synthetic import Behaviour, Deed, register_deeds, simulate
+from raftmon.driver.histories.synthetic import Behaviour, Deed, simulate
+from tests.support.register_deeds import register_deeds
 
 _MOST_INSIDE = 30  # values in a container, elements in a set
 

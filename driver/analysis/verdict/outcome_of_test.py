@@ -30,8 +30,7 @@ def _result_of_scenario(scenario: ScenarioRow) -> Result:
     """Return what a scenario's own code found. A bug that was shown is a failed test."""
     match scenario.outcome:
         case "shown":
-            finding = (scenario.sentence or "").removeprefix("invalid: ")
-            return Result(Valid.NO, TEST_NAME, f"invalid: the scenario showed its bug: {finding}")
+            return Result(Valid.NO, TEST_NAME, f"invalid: the scenario showed its bug ({scenario.sentence})")
         case "not shown":
             return Result(Valid.YES, TEST_NAME, "valid: the scenario did not show its bug")
         case _:

@@ -98,11 +98,11 @@ class ApiFault(OnNodes):
         self._run_once(target, random)
         if self._every_s is not None:
             self._background.repeat(self._every_s, partial(self._run_once, target, random))
-            return Effect(f"{self.name} every {self._every_s:g} s; first: {self._last_outcome()}")
-        return Effect(f"{self.name}: {self._last_outcome()}")
+            return Effect(f"{self._last_outcome()}; repeated every {self._every_s:g} s")
+        return Effect(self._last_outcome())
 
     def _last_outcome(self) -> str:
-        return self._done[-1] if self._done else f"refused: {self._refused[-1]}"
+        return self._done[-1] if self._done else f"the call was refused: {self._refused[-1]}"
 
     def _run_once(self, target: Target, random: Random) -> None:
         try:

@@ -15,7 +15,7 @@ from raftmon.monitor.stored_counters import Counters, RuleHitsRow, RuleWindowRow
 _DELIVERY_NS = 1_000_000_000  # a forged message is dated by its arrival, when its rule may be spent already
 _REWRITES = """
     CREATE TEMP VIEW rewrites AS SELECT id AS message, guess_rule(time_ns, source, target, kind) AS rule
-    FROM messages WHERE verdict LIKE '%rewrite ' || kind || ' %'
+    FROM messages WHERE action = 'rewrite'
 """
 
 

@@ -27,6 +27,8 @@ def upgrade_fault_row(row: dict[str, Any]) -> dict[str, Any]:
     if "id" in row:
         return row
     fault = {"hard": "unclear", **row}
+    if isinstance(row.get("did"), str):  # an operation of the API repeated its name
+        fault["did"] = row["did"].removeprefix(f"{row.get('name')}: ")
     if isinstance(row.get("receipt"), str):  # the first releases had the evidence beside the verdict
         fault["receipt"] = {"verdict": row["receipt"], "sentence": row.get("shown_by") or ""}
     if isinstance(cuts := fault.pop("cuts", None), list):

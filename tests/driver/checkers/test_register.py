@@ -11,12 +11,13 @@ from raftmon.driver.checkers.linearizability.search import search
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.histories.history import History, Meta
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.histories.synthetic import register_deeds, simulate
+from raftmon.driver.histories.synthetic import simulate
 from tests.driver.checkers.every_order import explainable, register
 from tests.driver.checkers.judging import assert_agrees, cases
 from tests.driver.checkers.making import FAIL, INFO, history, op
 from tests.driver.checkers.thoroughness import TIMES
 from tests.driver.checkers.zones.small_registers import small_history
+from tests.support.register_deeds import register_deeds
 
 
 def check(*operations):

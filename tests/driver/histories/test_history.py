@@ -7,7 +7,8 @@ import pytest
 
 from raftmon.driver.histories.history import MAX_DEPTH, Columns, History, Values, freeze, too_deep
 from raftmon.driver.histories.operation import Operation, Outcome
-from raftmon.driver.histories.synthetic import register_deeds, simulate
+from raftmon.driver.histories.synthetic import simulate
+from tests.support.register_deeds import register_deeds
 
 
 def varied(seed=1):

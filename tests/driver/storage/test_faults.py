@@ -123,7 +123,7 @@ def test_an_older_call_belongs_to_the_fault_of_its_name_and_time(tmp_path):
     [
         ("rule r1", "rule", "rule r1 killed n1", "rule r1 killed n1"),
         ("mine", "plan", "rule tables flushed", "mine: rule tables flushed"),
-        ("compact", "plan", "compact: done", "compact: done"),
+        ("compact", "plan", "compact: done", "compact: done"),  # as earlier releases stored it
     ],
 )
 def test_a_quote_names_its_fault_once(name, owner, did, quote):

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from raftmon.driver.histories.operation import Operation, Outcome
-from raftmon.driver.histories.synthetic import register_deeds, simulate
+from raftmon.driver.histories.synthetic import simulate
+from tests.support.register_deeds import register_deeds
 
 
 def small_history(rng, *, tell=1.0, delete=0.0, size=(2, 7)):

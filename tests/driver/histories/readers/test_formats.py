@@ -8,10 +8,11 @@ import pytest
 
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.formats import FORMATS, detect, read_history
-from raftmon.driver.histories.synthetic import register_deeds, simulate
+from raftmon.driver.histories.synthetic import simulate
 from raftmon.driver.histories.writers import write_history
 from raftmon.setup.errors import InputError
 from tests.support import shared
+from tests.support.register_deeds import register_deeds
 
 
 @pytest.mark.parametrize(

@@ -227,7 +227,7 @@ def test_an_operation_that_is_refused_is_told_and_one_can_be_repeated() -> None:
     target.adapter = system = System()
     system.refuses = True
     fault = ApiFault("compact", "compact", "leader", None)
-    assert fault.start(target, Random(1)).sentence == "compact: refused: it will not"
+    assert fault.start(target, Random(1)).sentence == "the call was refused: it will not"
     assert fault.receipt(target).verdict == "mismatch"
     system.refuses = False
     again = made("compact", every="50ms")
