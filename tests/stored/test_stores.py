@@ -15,6 +15,7 @@ from raftmon.driver.cli import main
 from raftmon.driver.search.corpus import Corpus
 from raftmon.driver.search.faults.generator import Schedule
 from raftmon.driver.storage.index import select_runs
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import find_run
 from raftmon.driver.trials.ledger import Ledger
 from raftmon.monitor.raft.database.store import open_store
@@ -92,6 +93,15 @@ def test_the_kept_messages_of_format_3_open_whole(tmp_path: Path, capsys: pytest
     statistics = json.loads(capsys.readouterr().out)
     assert statistics["messages"] == 634
     assert statistics["losses"].items() >= {"lost": 7, "late": 6, "unknown": 0, "copies": 10, "forged": 1}.items()
+
+
+def test_the_kept_messages_of_format_4_name_the_rules_that_changed_them(tmp_path: Path) -> None:
+    path = tmp_path / "messages.sqlite"
+    path.write_bytes(gzip.decompress((Path(__file__).with_name("formats") / "messages-4.sqlite.gz").read_bytes()))
+    messages = Recording.open(path).messages
+    assert messages.execute("SELECT count(*) FROM messages").fetchone()[0] == 917
+    assert dict(messages.execute("SELECT message, rule FROM rewrites").fetchall()) == {505: "r1", 506: "r3"}
+    assert dict(messages.execute("SELECT kind, rule FROM forged").fetchall()) == {"MsgTimeoutNow": "r2"}
 
 
 @pytest.mark.parametrize("number", [2, 3, 4, 5])
