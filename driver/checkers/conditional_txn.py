@@ -123,7 +123,7 @@ class State:
             f, key = step[:2]
             if f in ("get", "range"):
                 items = {item["key"]: item for item in result} if f == "range" else {key: result}
-                for read_key in {*self._keys(step), *items}:
+                for read_key in dict.fromkeys([*self._keys(step), *items]):
                     self._check_read(read_key, items.get(read_key), revision)
             elif f == "get-at":
                 self._check_past_read(key, result, asked_revision=step[2], revision=revision)
