@@ -99,5 +99,6 @@ def test_a_misspelt_check_is_refused(tmp_path: Path) -> None:
     folder = RunFolder(tmp_path)
     made = object.__new__(Stage)
     made.inner = SimpleNamespace(folder=folder)  # type: ignore[assignment]
+    made.cluster = SimpleNamespace(activity=SimpleNamespace())  # type: ignore[assignment]
     with pytest.raises(InputError, match=r"unknown check 'recovry' \(available: .*register.*recovery"):
         made.broken("register", "recovry", workload="register")

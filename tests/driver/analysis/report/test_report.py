@@ -90,15 +90,17 @@ def test_everything_the_folder_tells_is_on_the_page(tmp_path):
 @pytest.mark.parametrize(
     ("config", "title"),
     [
-        ({"server": "/a/etcd@3.5.30/etcd", "faults": "kill-leader@1s..2s"}, "etcd 3.5.30, 2 nodes, kill-leader"),
-        ({"system": "a/mine.toml", "server": "/bin/mine", "faults": "none"}, "mine at /bin/mine, 2 nodes"),
-        ({"system": "nats", "faults": "slow(a=1,b=2)@when(term > 2)..3s,halves,halves"}, "nats, 2 nodes, slow, halves"),
+        ({"server": "/a/etcd@3.5.30/etcd", "faults": "kill-leader"}, "etcd 3.5.30, 2 nodes, kill-leader"),
+        ({"system": "a/mine.toml", "server": "/bin/mine"}, "mine at /bin/mine, 2 nodes"),
+        ({"system": "nats", "faults": "slow,halves,halves"}, "nats, 2 nodes, slow, halves"),
+        ({"system": "nats", "faults": "a,b,c,d,e"}, "nats, 2 nodes, 5 kinds of faults"),
         ({"server": "etcd@3.5.1", "servers": {"n2": "etcd@3.6.17"}}, "etcd 3.5.1 (n2: etcd 3.6.17), 2 nodes"),
     ],
 )
 def test_the_title_says_what_ran(tmp_path, config, title):
+    plan = [{"name": name, "start_s": 1, "stop_s": 2} for name in config.get("faults", "").split(",") if name]
     (tmp_path / "config.json").write_bytes(
-        orjson.dumps({"config": config, "nodes": dict.fromkeys(("n1", "n2"), ("10.0.0.1", None))})
+        orjson.dumps({"config": config, "faults": plan, "nodes": dict.fromkeys(("n1", "n2"), ("10.0.0.1", None))})
     )
     assert f"<h1>{title}</h1>" in render_report(Recording.open(tmp_path))
 
