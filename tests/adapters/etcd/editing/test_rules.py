@@ -3,6 +3,7 @@
 from contextlib import closing
 
 import pytest
+from msgspec import structs
 
 from raftmon.adapters.etcd.editing.agent import PostAgent
 from raftmon.adapters.etcd.editing.rules import EditedRules, edited_rules
@@ -80,7 +81,7 @@ def test_a_recorded_message_is_delivered_again_with_all_its_fields():
     connection.stage.deliver_again(message("MsgApp", target="n3", entries=[(5, 10, b"data")], **fields), "n2", 0)
 
     (posted,) = connection.posted()
-    assert posted._asdict().items() >= {"type": 3, "sender": A, "to": B, **fields}.items()
+    assert structs.asdict(posted).items() >= {"type": 3, "sender": A, "to": B, **fields}.items()
     assert [item.data for item in posted.entries] == [b"data"]
 
 
