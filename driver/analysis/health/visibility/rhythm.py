@@ -48,6 +48,7 @@ _MIN_POSTS = 10
 _WINDOW_S = 5.0  # in which one of two members is taken to be the leader
 _MIN_BEATS = 4
 _JITTER = 0.08  # of the heartbeat interval
+_SILENT_BEATS = 5  # a leader sends more often, and a candidate less
 
 
 @dataclass(frozen=True)
@@ -102,8 +103,9 @@ def infer_rhythms(network: PeerNetwork) -> list[Rhythm]:
     rhythms = []
     for link in (link for link in talks if link < link[::-1]):
         for (leader, follower), period in _find_leaderships(network, talks, link):
-            requests = talks[leader, follower].during(period)
-            replies = talks[follower, leader].during(period)
+            led = _trim_campaigns(talks[leader, follower].during(period), period, network.links[link].period.start_s)
+            requests = talks[leader, follower].during(led)
+            replies = talks[follower, leader].during(led)
             if requests.count_ticks() >= _MIN_BEATS:
                 appends = requests[requests.is_append]
                 rhythm = Rhythm(
@@ -214,6 +216,21 @@ def _choose_leader(network: PeerNetwork, talks: dict[Link, _Talk], link: Link, w
         return quantile(talk[each[::-1]].find_next_s(arrived_s) - arrived_s, LOWER_QUARTILE)
 
     return min(talk, key=measure_reaction_s)
+
+
+def _trim_campaigns(requests: _Talk, period: Interval, first_packet_s: float) -> Interval:
+    """Return a period of leadership without the lone messages at its start, which were about votes.
+
+    The period consists of whole windows, so it may begin seconds before the election. Only at the link's first packet
+    can a lone message be the last heartbeat before a stall.
+    """
+    interval_s = measure_interval_s(_select_beats(requests)) if requests else None
+    if interval_s is None or requests.period.start_s - first_packet_s < _SILENT_BEATS * interval_s:
+        return period
+    for run in requests.split(_SILENT_BEATS * interval_s):
+        if run.period.length_s >= interval_s / 2 or run.is_append.any():
+            return Interval(max(period.start_s, run.period.start_s - interval_s), period.end_s)
+    return period
 
 
 def _select_beats(requests: _Talk) -> Series:
