@@ -234,7 +234,7 @@ class RaftAccount:
     tenures: Sequence[Tenure] = ()  # of ``group``
     bursts: Sequence[Burst] = ()  # of ``group``
     vacancies: Sequence[tuple[int, int]] = ()  # in which ``group`` held elections, and had no leader
-    others: Sequence[RaftAccount] = ()  # the same account for each other group that has ``vacancies``
+    others: Sequence[RaftAccount] = ()  # the same account for each other group
     has_several_groups: bool = False
 
     def measure_vacancy_ns(self, since_ns: int, until_ns: int) -> int:

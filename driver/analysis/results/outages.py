@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import islice
 from typing import NamedTuple
 
 from raftmon.driver.analysis.account.reading import read_account, read_packets
 from raftmon.driver.analysis.account.record import MOMENT_NS, TRIPS_PER_CALL, Account, Packets, RaftAccount, TcpStall
 from raftmon.driver.analysis.account.tenures import list_reported_tenures
-from raftmon.driver.analysis.incidents.clients import find_refused_writes, read_waiting
+from raftmon.driver.analysis.incidents.clients import Waiting, find_refused_writes, read_waiting
 from raftmon.driver.analysis.incidents.phases import Investigation
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.histories.history import NEVER, History
@@ -27,6 +28,7 @@ from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError
 
 _WITHOUT_REASON = (PhaseKind.CLIENT_TIMEOUT, PhaseKind.CLIENTS_IDLE, PhaseKind.UNEXPLAINED)
+_MOST_GROUPS = 8  # that are tried for one outage
 
 
 @dataclass(frozen=True)
@@ -54,10 +56,24 @@ class _Investigations:
         self._is_sharded = wire is not None and is_sharded(wire)
         self._by_group: dict[str, _GroupInvestigation] = {}
 
-    def select(self, outage: Outage) -> _GroupInvestigation:
+    def explain(self, outage: Outage, waiting: Waiting) -> tuple[Incident, _GroupInvestigation]:
+        """Return the incident by the first group that shows a cause, or else by the most likely group."""
+        explained = []
+        for of_group in self.rank(outage):
+            explained.append((of_group.investigation.explain(outage, waiting), of_group))
+            if explained[-1][0].causes:
+                return explained[-1]
+        return explained[0]
+
+    def rank(self, outage: Outage) -> Iterator[_GroupInvestigation]:
+        """Yield the group that was longest without a leader during an outage, the busiest, and some others."""
         raft = self._account.raft
+        groups = [raft]
         if self._is_sharded:
-            raft = raft.find_leaderless_group(*self._account.locate(outage)) or raft
+            groups = [raft.find_leaderless_group(*self._account.locate(outage)) or raft, raft, *raft.others]
+        return map(self._investigate, islice({each.group: each for each in groups}.values(), _MOST_GROUPS))
+
+    def _investigate(self, raft: RaftAccount) -> _GroupInvestigation:
         if raft.group not in self._by_group:
             account = replace(self._account, raft=raft)
             packets = read_packets(account, self._wire)
@@ -122,10 +138,9 @@ def add_outages(
     rows = []
     wire = recording.messages if recording.has_messages else None
     by_group = _Investigations(account, wire)
-    of_writes = [by_group.select(outage).investigation.explain_refusals(outage, errors) for outage, errors in refusals]
+    of_writes = [next(by_group.rank(each[0])).investigation.explain_refusals(*each) for each in refusals]
     for requests, outage in found:
-        of_group, packets, investigation = by_group.select(outage)
-        incident = investigation.explain(outage, read_waiting(account, requests, outage))
+        incident, of_group = by_group.explain(outage, read_waiting(account, requests, outage))
         if not incident.causes and requests.has_only_refusals(*account.locate(outage)):
             continue
         is_slow = requests.is_answered[requests.select_calls(*account.locate(outage))].all()
@@ -140,7 +155,7 @@ def add_outages(
         if own_ms >= least_ms:
             incidents.append(incident)
         if own_ms >= least_ms or own_ms + waited_ms < least_ms:
-            rows.append(_tabulate(incident, of_group, packets.stalls, timeout_ns))
+            rows.append(_tabulate(incident, of_group.account, of_group.packets.stalls, timeout_ns))
 
     node_rows = sorted((row for row in rows if row.node), key=lambda row: row.start_s)
     outages = [row for row in rows if not row.node]

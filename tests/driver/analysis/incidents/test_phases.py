@@ -501,20 +501,32 @@ def test_a_slow_disk_of_its_node_is_a_cause_of_a_slow_restart(explain, fault, te
     assert (restart.text, restart.causes) == (text, causes)
 
 
-@pytest.mark.parametrize(("meta", "text"), [({"busiest_group": "1"}, "the election timeout (group 2)"), ({}, None)])
-def test_an_outage_of_a_sharded_server_is_explained_by_the_group_without_a_leader(tmp_path, meta, text):
-    store = MessageStore(tmp_path / "messages.sqlite", meta, live=False)
+def explain_with_groups(folder, second_group, fault, *, is_sharded):
+    """Return the incidents of n2's clients. n3 leads the busiest group throughout."""
+    store = MessageStore(folder / "messages.sqlite", {"busiest_group": "1"} if is_sharded else {}, live=False)
     busiest = [message("MsgApp", "n3", "n2", entries=[(2, 1, b"x")]), *lead("n3", ["n1", "n2"], 2, 100, 6000)]
-    messages = {"1": busiest, "2": [*lead("n1", ["n2", "n3"], 2, 100, 1000), *elect_n2()]}
-    for group, own in messages.items():
+    for group, own in (("1", busiest), ("2", second_group)):
         for sent in own:
             sent.group = group
-    for sent in sorted([*messages["1"], *messages["2"]], key=lambda each: each.time_ns):
+    for sent in sorted([*busiest, *second_group], key=lambda each: each.time_ns):
         store.add(sent)
     store.finish([], {}, [])
 
     recording = Recording(database=store.path)
-    account = Account(raft=read_raft(recording.messages, None, RunLog()), faults=[KILL])
-    history = History(list(ask("n2", 1010, 2310)))
-    texts = [phase.text for each in add_outages(account, recording, history, FACTS).incidents for phase in each.phases]
-    assert next((each for each in texts if "election timeout" in each), None) == text
+    account = Account(raft=read_raft(recording.messages, None, RunLog()), faults=[fault])
+    history = History([*ask("n2", 1010, 2310), *ask("n3")])
+    return add_outages(account, recording, history, FACTS).incidents
+
+
+@pytest.mark.parametrize("is_sharded", [True, False])
+def test_an_outage_of_a_sharded_server_is_explained_by_the_group_without_a_leader(tmp_path, is_sharded):
+    failover = [*lead("n1", ["n2", "n3"], 2, 100, 1000), *elect_n2()]
+    (incident,) = explain_with_groups(tmp_path, failover, KILL, is_sharded=is_sharded)
+    assert ("the election timeout (group 2)" in str(incident)) == is_sharded
+
+
+@pytest.mark.parametrize(("leader", "causes"), [("n1", ("cut",)), ("n3", ())])
+def test_a_cut_from_the_leader_of_any_shard_is_a_cause(tmp_path, leader, causes):
+    steady = list(lead(leader, sorted({"n1", "n2", "n3"} - {leader}), 2, 100, 6000))
+    (incident,) = explain_with_groups(tmp_path, steady, cut("cut", 1010, 2300, "n1 n2"), is_sharded=True)
+    assert incident.causes == causes
