@@ -41,12 +41,12 @@ SAME_WORDS = [
     "list conditions",
     "check --list",
     "ctl words",
-    "runs --where 'verdict = valid'",
     "run --fault kill-nobody",
 ]
 """Commands that print the same words on a terminal and into a pipe."""
 OTHERS = [
     "runs",
+    "runs --where 'verdict = valid'",
     "messages etcd-kill --since 1 --limit 60",
     "messages etcd-kill --trace k1",
     "messages etcd-kill --stats",
