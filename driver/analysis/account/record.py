@@ -315,6 +315,7 @@ class Account:
     log: RunLog = field(default_factory=RunLog)
     faults: Sequence[FaultRecord] = ()
     members: Collection[str] = ()  # they are taken to vote unless the messages say who does
+    client_hosts: Collection[str] = ()
     freezes: Sequence[tuple[int, int]] = ()  # see ``list_freezes``
     capture: Path | None = None
     election_timeout_s: float = 2.0  # the longest. This is etcd's, for a recording that states none

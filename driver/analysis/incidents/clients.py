@@ -49,7 +49,8 @@ def read_waiting(account: Account, requests: Requests, outage: Outage) -> Waitin
     end = TimedFact(stop_ns, "the clients stopped" if outage.at_least else f"{last or 'a node'} answered a client")
 
     obstacles = (*_list_pauses(account, requests, begin, end), *_list_errors(requests, start_ns, stop_ns))
-    hosts = frozenset(host for _, host in requests.columns.places if host)
+    # A history that was read from applications' traffic names no hosts.
+    hosts = frozenset([host for _, host in requests.columns.places if host] or account.client_hosts)
     return Waiting(asked.pop() if len(asked) == 1 else outage.node, begin, end, obstacles, hosts, last)
 
 

@@ -117,6 +117,16 @@ def test_a_freeze_of_the_whole_run_is_no_time_of_a_fault(measure, freezes, kinds
     assert [each.kind for each in downtime.incidents[0].phases] == kinds
 
 
+@pytest.mark.parametrize(("host", "causes"), [("c3", ("cut",)), ("n2", ())])
+def test_a_cut_of_an_application_explains_its_wait_although_its_traffic_names_no_host(measure, host, causes):
+    cut = FaultRecord(
+        "cut", 2000 * MS, 6000 * MS, "cut", cuts=(CutPeriod(2000 * MS, 6000 * MS, frozenset([host, "n3"])),)
+    )
+    known = {"faults": [cut], "client_hosts": ["c1", "c2", "c3"]}
+    downtime = measure(["read"], lambda _, _f, at_ms: 2000 <= at_ms < 6000 and "no", **known)
+    assert downtime.incidents[0].causes == causes
+
+
 def test_a_copy_to_share_has_no_error_that_an_incident_quotes(measure):
     downtime = measure(["write"], lambda _, _f, at_ms: 2000 <= at_ms < 6000 and "the value is hunter2")
     assert "hunter2" in json.dumps(downtime.incidents[0].to_json())
