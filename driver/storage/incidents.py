@@ -6,12 +6,14 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
+from operator import itemgetter
 from typing import Any
 
 import msgspec
 
 from raftmon.driver.histories.outage import Outage
 from raftmon.driver.quantities import counted, enumerated, format_duration
+from raftmon.setup.util.grouping import group_pairs
 
 SHOWN_INCIDENTS = 4
 """In the summary, and in the report before its fold."""
@@ -186,7 +188,10 @@ def _shorten(phases: Sequence[Phase], of_cluster: Sequence[Phase]) -> list[Phase
         if lines and (is_pause or text == lines[-1].text):
             lines[-1] = _extend(lines[-1], phase)
         elif earlier and earlier[-1].kind is phase.kind is PhaseKind.RESTART:
-            lines[lines.index(earlier[-1])] = replace(_extend(earlier[-1], phase), text="the restart")
+            _, under, faults = max(
+                earlier[-1].text.partition(", under "), text.partition(", under "), key=itemgetter(1)
+            )
+            lines[lines.index(earlier[-1])] = replace(_extend(earlier[-1], phase), text=f"the restart{under}{faults}")
         else:
             lines.append(replace(phase, text=text))
     return lines
@@ -220,10 +225,29 @@ def rank_incidents(incidents: Iterable[Incident], most: int = SHOWN_INCIDENTS) -
     return order_incidents(ranked[:most]) + order_incidents(ranked[most:])
 
 
+def _group_recurrences(incidents: Sequence[Incident]) -> Iterable[list[Incident]]:
+    """Return each incident alone, but together those of a capture that have one place and the same causes."""
+
+    def identify(incident: Incident) -> object:
+        if incident.of_clients or incident.at_least or not incident.causes:
+            return id(incident)
+        return incident.node, incident.causes
+
+    return group_pairs((identify(incident), incident) for incident in incidents).values()
+
+
 def tell_incidents(incidents: Sequence[Incident], most: int = SHOWN_INCIDENTS) -> list[str]:
     """Return a text for each of the ``most`` important incidents, and one that counts the others."""
-    ranked = rank_incidents(incidents, most)
-    texts = [incident.format_among(ranked[:most]) for incident in ranked[:most]]
+    series = {id(alike[0]): alike for alike in _group_recurrences(incidents)}
+    ranked = rank_incidents((alike[0] for alike in series.values()), most)
+    texts = []
+    for incident in ranked[:most]:
+        texts.append(incident.format_among(ranked[:most]))
+        if later := series[id(incident)][1:]:
+            longest = format_duration(max(each.ms for each in later))
+            texts[-1] += (
+                f"\n  It recurred {counted(len(later), 'time')} by {later[-1].end_s:z.1f} s, for up to {longest}."
+            )
     if rest := ranked[most:]:
         texts.append(f"`raftmon timeline` has {counted(len(rest), 'more incident')}")
     return texts

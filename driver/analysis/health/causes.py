@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from enum import Enum, StrEnum, auto
 from typing import Self
 
@@ -19,16 +19,16 @@ class CauseRole(Enum):
     UNKNOWN = auto()  # it comes last, and any cause replaces it
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
 class Traits:
     """All that the ranking, the wording and the report know about a cause."""
 
     name: str  # in JSON
-    rank: int  # it explains the signs of causes with a higher rank. For example, a narrow link drops packets
-    role: CauseRole
+    label: str  # in the headline, and on the member's lane in the report
     symptom: str  # the words after the member's name; may contain {peer}
-    label: str  # in the first line, and on the member's lane in the report
-    silences: bool  # the member cannot vote on the affected links meanwhile
+    _: KW_ONLY
+    role: CauseRole = CauseRole.ROOT
+    silences: bool = False  # the member cannot vote on the affected links meanwhile
     explains: bool = True  # whether it can produce the signs of other causes at all
     is_slowness: bool = False  # a member that stops or starts shows it too
     ends_with_recovery: bool = False  # otherwise its period ends with its last sign
@@ -41,321 +41,140 @@ class Traits:
 
 
 class Cause(StrEnum):
-    """Why a member is in trouble."""
+    """Why a member is in trouble. A cause can explain the signs of those after it, as a narrow link drops packets."""
 
     traits: Traits
+    rank: int  # its position here
 
     def __new__(cls, traits: Traits) -> Self:
         cause = str.__new__(cls, traits.name)
         cause._value_ = traits.name
         cause.traits = traits
+        cause.rank = len(cls.__members__)
         return cause
 
     REMOVED_MEMBER = Traits(
-        name="removed-member",
-        rank=10,
+        "removed-member",
+        "removed member",
+        "contacted {peer} after its removal",
         role=CauseRole.STATED,
-        symptom="contacted {peer} after its removal",
-        label="removed member",
         silences=True,
         mechanisms=(Mechanism.MEMBERS,),
     )
     CLUSTER_ID = Traits(
-        name="cluster-id",
-        rank=11,
+        "cluster-id",
+        "cluster ID mismatch",
+        "belonged to another cluster than {peer}",
         role=CauseRole.STATED,
-        symptom="belonged to another cluster than {peer}",
-        label="cluster ID mismatch",
         silences=True,
     )
     VERSION = Traits(
-        name="version",
-        rank=12,
-        role=CauseRole.STATED,
-        symptom="was incompatible with {peer}",
-        label="version mismatch",
-        silences=True,
+        "version", "version mismatch", "was incompatible with {peer}", role=CauseRole.STATED, silences=True
     )
-    ALARM = Traits(
-        name="alarm",
-        rank=13,
-        role=CauseRole.STATED,
-        symptom="raised an alarm",
-        label="alarm",
-        silences=False,
-        explains=False,
-    )
-    MOVED = Traits(
-        name="moved",
-        rank=20,
-        role=CauseRole.ROOT,
-        symptom="was not reached at its peer URL",
-        label="wrong peer address",
-        silences=False,
-    )
-    UNRESOLVED = Traits(
-        name="unresolved",
-        rank=19,
-        role=CauseRole.ROOT,
-        symptom="opened no connection to {peer}",
-        label="peer's name not resolved",
-        silences=False,
-    )
-    DEAD = Traits(
-        name="dead",
-        rank=23,
-        role=CauseRole.ROOT,
-        symptom="was down",
-        label="dead",
-        silences=True,
-        ends_with_recovery=True,
-        mechanisms=(Mechanism.KILL,),
-    )
-    TLS_MISMATCH = Traits(
-        name="tls-mismatch",
-        rank=21,
-        role=CauseRole.ROOT,
-        symptom="could not agree on TLS with {peer}",
-        label="TLS settings differ",
-        silences=True,
-    )
-    CERTIFICATE = Traits(
-        name="certificate",
-        rank=22,
-        role=CauseRole.ROOT,
-        symptom="failed its TLS handshakes with {peer}",
-        label="certificate rejected",
-        silences=True,
-    )
+    ALARM = Traits("alarm", "alarm", "raised an alarm", role=CauseRole.STATED, explains=False)
+    UNRESOLVED = Traits("unresolved", "peer's name not resolved", "opened no connection to {peer}")
+    MOVED = Traits("moved", "wrong peer address", "was not reached at its peer URL")
+    TLS_MISMATCH = Traits("tls-mismatch", "TLS settings differ", "could not agree on TLS with {peer}", silences=True)
+    CERTIFICATE = Traits("certificate", "certificate rejected", "failed its TLS handshakes with {peer}", silences=True)
+    DEAD = Traits("dead", "dead", "was down", silences=True, ends_with_recovery=True, mechanisms=(Mechanism.KILL,))
     REFUSED = Traits(
-        name="refused",
-        rank=24,
-        role=CauseRole.ROOT,
-        symptom="lacked connections with {peer}",
-        label="refuses connections",
+        "refused",
+        "refuses connections",
+        "lacked connections with {peer}",
         silences=True,
         mechanisms=(Mechanism.REJECT,),
     )
-    NARROW_LINK = Traits(
-        name="narrow-link",
-        rank=30,
-        role=CauseRole.ROOT,
-        symptom="had a congested link with {peer}",
-        label="narrow link",
-        silences=False,
-        mechanisms=(Mechanism.RATE,),
-    )
-    MTU = Traits(
-        name="mtu",
-        rank=31,
-        role=CauseRole.ROOT,
-        symptom="could not exchange large messages with {peer}",
-        label="MTU black hole",
-        silences=False,
-        mechanisms=(Mechanism.LOSS,),
-    )
+    NARROW_LINK = Traits("narrow-link", "narrow link", "had a congested link with {peer}", mechanisms=(Mechanism.RATE,))
+    MTU = Traits("mtu", "MTU black hole", "could not exchange large messages with {peer}", mechanisms=(Mechanism.LOSS,))
     PACKET_LOSS = Traits(
-        name="packet-loss",
-        rank=32,
-        role=CauseRole.ROOT,
-        symptom="lost packets on its link with {peer}",
-        label="packet loss",
-        silences=False,
+        "packet-loss",
+        "packet loss",
+        "lost packets on its link with {peer}",
         mechanisms=(Mechanism.LOSS, Mechanism.RATE),
     )
     ONE_WAY_LOSS = Traits(
-        name="one-way-loss",
-        rank=33,
-        role=CauseRole.ROOT,
-        symptom="lost packets on its link with {peer}",
-        label="one-way loss",
+        "one-way-loss",
+        "one-way loss",
+        "lost packets on its link with {peer}",
         silences=True,
         mechanisms=(Mechanism.LOSS, Mechanism.RATE),
     )
     UNREACHABLE = Traits(
-        name="unreachable",
-        rank=34,
-        role=CauseRole.ROOT,
-        symptom="had no contact with {peer}",
-        label="unreachable",
+        "unreachable",
+        "unreachable",
+        "had no contact with {peer}",
         silences=True,
         mechanisms=(Mechanism.LOSS, Mechanism.KILL),
     )
     RESET = Traits(
-        name="reset",
-        rank=35,
-        role=CauseRole.ROOT,
-        symptom="kept losing its connections with {peer}",
-        label="connections are reset",
-        silences=False,
-        mechanisms=(Mechanism.REJECT,),
+        "reset", "connections are reset", "kept losing its connections with {peer}", mechanisms=(Mechanism.REJECT,)
     )
-    REJECTED = Traits(
-        name="rejected",
-        rank=36,
-        role=CauseRole.ROOT,
-        symptom="could not open its streams with {peer}",
-        label="rejected",
-        silences=True,
-    )
+    REJECTED = Traits("rejected", "rejected", "could not open its streams with {peer}", silences=True)
     SLOW_LINK = Traits(
-        name="slow-link",
-        rank=37,
-        role=CauseRole.ROOT,
-        symptom="had a slow link with {peer}",
-        label="slow link",
-        silences=False,
-        mechanisms=(Mechanism.DELAY, Mechanism.RATE),
+        "slow-link", "slow link", "had a slow link with {peer}", mechanisms=(Mechanism.DELAY, Mechanism.RATE)
     )
-    SLOW_MONITOR = Traits(
-        name="slow-monitor",
-        rank=38,
-        role=CauseRole.ROOT,
-        symptom="waited for raftmon's monitor",
-        label="slowed by raftmon's monitor",
-        silences=False,
-    )
+    SLOW_MONITOR = Traits("slow-monitor", "slowed by raftmon's monitor", "waited for raftmon's monitor")
     INJECTED = Traits(
-        name="injected",
-        rank=40,
+        "injected",
+        "messages held back by a rule",
+        "had messages held back",
         role=CauseRole.STATED,
-        symptom="had messages held back",
-        label="messages held back by a rule",
-        silences=False,
         mechanisms=(Mechanism.MESSAGES,),
     )
     SLOW_LEADER_DISK = Traits(
-        name="slow-leader-disk",
-        rank=50,
-        role=CauseRole.ROOT,
-        symptom="sent no heartbeat",
-        label="slow leader disk",
-        silences=False,
+        "slow-leader-disk",
+        "slow leader disk",
+        "sent no heartbeat",
         is_slowness=True,
         mechanisms=(Mechanism.DISK, Mechanism.MAINTENANCE),
     )
     SLOW_DISK = Traits(
-        name="slow-disk",
-        rank=51,
-        role=CauseRole.ROOT,
-        symptom="responded late",
-        label="slow disk",
-        silences=False,
-        is_slowness=True,
-        mechanisms=(Mechanism.DISK, Mechanism.MAINTENANCE),
+        "slow-disk", "slow disk", "responded late", is_slowness=True, mechanisms=(Mechanism.DISK, Mechanism.MAINTENANCE)
     )
     PAUSED = Traits(
-        name="paused",
-        rank=52,
-        role=CauseRole.ROOT,
-        symptom="sent nothing",
-        label="paused",
-        silences=True,
-        ends_with_recovery=True,
-        mechanisms=(Mechanism.PAUSE,),
+        "paused", "paused", "sent nothing", silences=True, ends_with_recovery=True, mechanisms=(Mechanism.PAUSE,)
     )
     SLOW_PROCESS = Traits(
-        name="slow-process",
-        rank=53,
-        role=CauseRole.ROOT,
-        symptom="responded late",
-        label="slow process",
-        silences=False,
+        "slow-process",
+        "slow process",
+        "responded late",
         is_slowness=True,
         mechanisms=(Mechanism.PAUSE, Mechanism.MAINTENANCE),
     )
     CLOCK = Traits(
-        name="clock",
-        rank=54,
+        "clock",
+        "clock differs",
+        "had a wrong clock",
         role=CauseRole.EFFECT,
-        symptom="had a wrong clock",
-        label="clock differs",
-        silences=False,
         explains=False,
         mechanisms=(Mechanism.CLOCK,),
     )
     INJECTED_PACKETS = Traits(
-        name="injected-packets",
-        rank=55,
-        role=CauseRole.ROOT,
-        symptom="had packets held back",
-        label="packets held back by a rule",
-        silences=False,
+        "injected-packets",
+        "packets held back by a rule",
+        "had packets held back",
         mechanisms=(Mechanism.LOSS, Mechanism.DELAY, Mechanism.RATE),
     )
     SNAPSHOT = Traits(
-        name="snapshot",
-        rank=60,
+        "snapshot",
+        "snapshot does not complete",
+        "waited for a snapshot",
         role=CauseRole.OPERATION,
-        symptom="waited for a snapshot",
-        label="snapshot does not complete",
-        silences=False,
         ends_with_recovery=True,
     )
-    LEARNER = Traits(
-        name="learner",
-        rank=61,
-        role=CauseRole.OPERATION,
-        symptom="did not catch up as a learner",
-        label="learner does not catch up",
-        silences=False,
-    )
-    NO_ENTRIES = Traits(
-        name="no-entries",
-        rank=62,
-        role=CauseRole.ROOT,
-        symptom="got heartbeats but no entries from {peer}",
-        label="gets no entries",
-        silences=False,
-    )
+    LEARNER = Traits("learner", "learner does not catch up", "did not catch up as a learner", role=CauseRole.OPERATION)
+    NO_ENTRIES = Traits("no-entries", "gets no entries", "got heartbeats but no entries from {peer}")
     TRANSFER = Traits(
-        name="transfer",
-        rank=63,
+        "transfer",
+        "failed leadership transfer",
+        "failed to take over as the leader",
         role=CauseRole.OPERATION,
-        symptom="failed to take over as the leader",
-        label="failed leadership transfer",
-        silences=False,
         ends_with_recovery=True,
     )
-    ELECTIONS = Traits(
-        name="elections",
-        rank=70,
-        role=CauseRole.EFFECT,
-        symptom="kept starting elections",
-        label="keeps starting elections",
-        silences=False,
-    )
-    MISSING = Traits(
-        name="missing",
-        rank=80,
-        role=CauseRole.UNKNOWN,
-        symptom="had no packet",
-        label="not in the capture",
-        silences=True,
-    )
+    ELECTIONS = Traits("elections", "keeps starting elections", "kept starting elections", role=CauseRole.EFFECT)
+    MISSING = Traits("missing", "not heard", "was not heard", role=CauseRole.UNKNOWN, silences=True)
     UNEXPLAINED = Traits(
-        name="unexplained",
-        rank=81,
-        role=CauseRole.UNKNOWN,
-        symptom="had failing connections with {peer}",
-        label="connections fail",
-        silences=False,
+        "unexplained", "connections fail", "had failing connections with {peer}", role=CauseRole.UNKNOWN
     )
-    NO_LEADER = Traits(
-        name="no-leader",
-        rank=82,
-        role=CauseRole.UNKNOWN,
-        symptom="had no leader",
-        label="no leader",
-        silences=False,
-        ends_with_recovery=True,
-    )
-    BEHIND = Traits(
-        name="behind",
-        rank=83,
-        role=CauseRole.UNKNOWN,
-        symptom="did not keep up",
-        label="behind",
-        silences=False,
-        is_slowness=True,
-    )
+    NO_LEADER = Traits("no-leader", "no leader", "had no leader", role=CauseRole.UNKNOWN, ends_with_recovery=True)
+    BEHIND = Traits("behind", "answers late or never", "did not keep up", role=CauseRole.UNKNOWN, is_slowness=True)

@@ -36,6 +36,17 @@ class InferredLeadership(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
+class MemberFacts:
+    """What a capture shows of a member, before anything is explained. Seconds count from ``Diagnosis.zero_ns``."""
+
+    member: str
+    role: str | None  # leader or follower when it was last heard, if that is known
+    last_heard_s: float | None
+    removed_s: float | None
+    text: str  # these, and each silence with what became of its connections
+
+
+@dataclass(frozen=True, slots=True)
 class HealthFinding:
     """A member's trouble. Times are on the clock of the message database."""
 
@@ -52,6 +63,7 @@ class HealthFinding:
     ongoing: bool = False  # it lasts until the recording ends
     injected: str | None = None  # raftmon's faults and rules at that time; ``reason`` then begins with them
     members: tuple[str, ...] = ()  # all that have this trouble, ``member`` first
+    peers: tuple[str, ...] = ()  # the other ends of the links on which it was seen
     time_of_day: str = ""  # of the period; empty for a cluster that raftmon ran
     repeats_fault: bool = False  # the injected faults and the incidents tell all of it, so it is shown only on request
 
@@ -82,6 +94,7 @@ class Diagnosis:
     headline: str = ""  # states the condition; empty if nothing was examined
     notes: list[str] = field(default_factory=list)  # remarks on what is no trouble
     members: list[str] = field(default_factory=list)
+    facts: list[MemberFacts] = field(default_factory=list)  # only for a capture
     leader: str | None = None  # at the end
     heartbeat_s: float | None = None  # the measured interval
     clusters: list[list[str]] = field(default_factory=list)  # the members of each
@@ -99,6 +112,7 @@ class Diagnosis:
             "condition": self.condition,
             "headline": self.headline,
             "members": self.members,
+            "facts": list(map(asdict, self.facts)),
             "clusters": self.clusters,
             "leader": self.leader,
             "heartbeat_s": self.heartbeat_s,
@@ -122,12 +136,13 @@ class Diagnosis:
         return replace(self, findings=findings)
 
     def format_lines(self, *, with_repeats: bool = False, with_evidence: bool = False) -> list[str]:
-        """Return the condition, the incidents, the findings, the notes, what was examined, and what cannot be seen.
+        """Return the facts, the condition, the incidents, the findings, the notes, and what was and was not examined.
 
         For a run, the stock phrases and what was left out and examined come only ``with_evidence``.
         """
         is_brief = bool(self.brief_headline) and not with_evidence
-        lines = [self.brief_headline if is_brief else self.headline] if self.headline else []
+        lines = [*(each.text for each in self.facts), ""] if self.facts else []
+        lines += [self.brief_headline if is_brief else self.headline] if self.headline else []
         told = tell_incidents(self.incidents, _MOST_INCIDENTS)
         for text in map(Incident.format_evidence, self.incidents) if with_evidence else told:
             lines += ["", *text.split("\n")]

@@ -102,10 +102,25 @@ class _Failover:
                 text += ", and its first commit"
                 end = TimedFact(commit_ns, f"{new.node} announced its first commit")
             begin = lost if self._is_transfer else won
+            if self._election and (sent := self._find_late_request()):
+                text_of_wait = f"TCP's backoff, until the requests of {new.node} for votes got through"
+                yield whole._replace(kind=PhaseKind.BACKOFF, begin=begin, end=sent, text=text_of_wait)
             election = Obstacle(PhaseKind.ELECTION, begin, end, text, causes, WHOLE_CLUSTER, grounds=(won,))
             election = self._add_slow_voters(election, [new.node])
             yield election._replace(end=led)
             yield election._replace(begin=led, strength=Strength.HOLDS_UP)
+
+    def _find_late_request(self) -> TimedFact | None:
+        """Return the winner's request for votes if it waited in TCP. The election began only with its arrival."""
+        assert self._election is not None
+        candidacy = self._election.candidacy
+        if candidacy.latest_ns - self._election.start_ns < OUTAGE_NS or candidacy.packet not in self._raft.waits_ns:
+            return None
+        if any(
+            each.kind is PhaseKind.BACKOFF for each in self._acts.select(self._election.start_ns, candidacy.latest_ns)
+        ):
+            return None  # that names the link too
+        return TimedFact(candidacy.latest_ns, f"{candidacy.node} sent MsgVote", candidacy.packet)
 
     def _divide_unseen(self, whole: Obstacle, packets: Packets) -> Iterator[Obstacle]:
         """Yield a failover whose election no message shows. Only its part after the timeout can wait for a voter."""

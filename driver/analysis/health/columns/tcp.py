@@ -42,6 +42,7 @@ class Segments(Series):
     is_new: Column  # it has data, a SYN or a FIN beyond all earlier packets
     is_repeat: Column  # it has them at an earlier position
     replaces_loss: Column  # a retransmission that the receiver needed, and that soon closed the gap
+    was_overtaken: Column  # by a packet of its flow that was sent later
     missing_bytes: Column  # the gap in the sequence numbers before it
     acked_s: Column  # NaN on a spliced connection
     reset_s: Column  # when the target first reset the connection
@@ -201,6 +202,7 @@ def _trace_fates(headers: Headers, flow: Column) -> dict[str, Column]:
         "is_new": is_new,
         "is_repeat": is_repeat,
         "replaces_loss": was_needed & is_prompt & ~was_overtaken & (headers.size > 0),
+        "was_overtaken": was_overtaken & ~_differs(flow) & (headers.stamp != 0),
         "missing_bytes": np.maximum(start - highest, 0),
         "acked_s": acked_s,
         "round_trip_s": np.where(is_measured, acked_s - headers.time_s, np.nan),

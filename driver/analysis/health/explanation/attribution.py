@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence, Set
-from typing import NamedTuple
+from dataclasses import replace
 
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
 from raftmon.driver.analysis.health.columns.series import Interval
@@ -25,35 +25,21 @@ _OF_A_SLOW_MONITOR = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cau
 _NOT_IMITATED = (Cause.DEAD, Cause.NO_ENTRIES)  # held packets cannot look like these
 
 
-class SymptomCauses(NamedTuple):
-    """A symptom, and the causes that remain possible for it."""
-
-    symptom: Symptom
-    causes: tuple[Cause, ...]
-
-    @property
-    def period(self) -> Interval:
-        """The symptom's."""
-        return self.symptom.period
-
-
-def choose_causes(traffic: PeerTraffic, symptom: Symptom) -> SymptomCauses:
-    """Return the causes of a symptom's sign, unless the run's records show what produced it."""
+def choose_causes(traffic: PeerTraffic, symptom: Symptom) -> Symptom:
+    """Return a symptom with the causes of its sign, unless the run's records show what produced it."""
     causes = symptom.causes
     if causes[0] is Cause.DEAD and _has_kept_running(traffic, symptom):
         causes = (Cause.UNREACHABLE, Cause.REFUSED)  # it closes all its connections when they time out
 
     limits = [fault for fault in traffic.run.injections if Mechanism.PAUSE in fault.mechanisms]
-    if causes[0].traits.is_slowness and select_injections(limits, symptom.ends, *traffic.to_ns(symptom.period)):
+    if causes[0].traits.is_slowness and select_injections(limits, {symptom.member}, *traffic.to_ns(symptom.period)):
         causes = tuple(dict.fromkeys((Cause.SLOW_PROCESS, *causes)))  # a CPU limit delays the writes too
 
-    reading = SymptomCauses(symptom, causes)
+    known = symptom if causes == symptom.causes else replace(symptom, known_causes=causes)
     is_guess = causes[0].traits.role is CauseRole.ROOT and causes[0] not in _NOT_IMITATED and not symptom.is_logged
-    if not is_guess or not traffic.run.injections or find_injections(traffic, reading, symptom.ends, symptom.period):
-        return reading
-    if held := find_held_packets(traffic, symptom):
-        return SymptomCauses(held, held.sign.causes)
-    return reading
+    if not is_guess or not traffic.run.injections or find_injections(traffic, known, symptom.ends, symptom.period):
+        return known
+    return find_held_packets(traffic, symptom) or known
 
 
 def _has_kept_running(traffic: PeerTraffic, symptom: Symptom) -> bool:
@@ -63,12 +49,9 @@ def _has_kept_running(traffic: PeerTraffic, symptom: Symptom) -> bool:
     return all(traffic.to_period(halt.start_ns, halt.stop_ns).overlap_s(symptom.period) < -STALL_S for halt in own)
 
 
-def find_injections(
-    traffic: PeerTraffic, reading: SymptomCauses, members: Set[str], period: Interval
-) -> list[FaultRecord]:
+def find_injections(traffic: PeerTraffic, symptom: Symptom, members: Set[str], period: Interval) -> list[FaultRecord]:
     """Return what raftmon did to these members in a period, if it has the kind and the size of a symptom."""
-    symptom = reading.symptom
-    mechanisms = {each for cause in reading.causes for each in cause.traits.mechanisms}
+    mechanisms = {each for cause in symptom.causes for each in cause.traits.mechanisms}
     if symptom.sign is Sign.HELD_PACKETS:
         mechanisms.discard(Mechanism.DELAY if symptom.action == RuleEffect.DROP else Mechanism.LOSS)
 
@@ -83,12 +66,12 @@ def find_injections(
             fitting = [each for each in fitting if not each.mechanisms or not each.mechanisms <= _ON_PACKETS]
 
     found = select_injections(fitting, members, *traffic.to_ns(period), mechanisms)
-    if not found and reading.causes[0] is Cause.NO_LEADER:  # TCP may deliver a higher term long after the heal
+    if not found and symptom.causes[0] is Cause.NO_LEADER:  # TCP may deliver a higher term long after the heal
         since_s = traffic.find_oldest_campaign_s(Interval(period.start_s - STALL_S / 2, period.start_s + STALL_S / 2))
         if since_s is not None:
             stall = Interval(since_s, period.start_s)
             return select_injections(fitting, traffic.members, *traffic.to_ns(stall), (Mechanism.LOSS,))
-    if not found and reading.causes[0] is Cause.ELECTIONS:  # a member campaigns in vain if the others are silent
+    if not found and symptom.causes[0] is Cause.ELECTIONS:  # a member campaigns in vain if the others are silent
         onset = Interval(period.start_s, period.start_s)
         return select_injections(
             fitting, traffic.members, *traffic.to_ns(onset), (Mechanism.KILL, Mechanism.PAUSE, Mechanism.LOSS)
@@ -96,16 +79,15 @@ def find_injections(
     return found
 
 
-def find_origin(traffic: PeerTraffic, reading: SymptomCauses) -> TroubleOrigin:
+def find_origin(traffic: PeerTraffic, symptom: Symptom) -> TroubleOrigin:
     """Return who may be behind a symptom that nothing injected."""
     run = traffic.run
-    cause = reading.causes[0]
+    cause = symptom.causes[0]
     if run.is_own_cluster and (cause.traits.is_slowness or cause is Cause.PAUSED):
         return TroubleOrigin.MACHINE
     if cause not in _OF_A_SLOW_MONITOR:
         return TroubleOrigin.CLUSTER
 
-    symptom = reading.symptom
     if symptom.loss == 1 and 0 < run.monitor_delay_s < symptom.period.length_s / 2:
         return TroubleOrigin.CLUSTER  # a disturbed monitor is late or loses some packets, but it does not lose all
     was_prompt = 0 < run.monitor_delay_s < find_least_delay_s(symptom)
@@ -136,5 +118,5 @@ def select_injections(
 
 def _coincides(injection: FaultRecord, start_ns: int, end_ns: int) -> bool:
     """Whether an injection acted during a period, or just before it. TCP backs off for as long as a fault lasted."""
-    stop_ns = injection.stop_ns or end_ns
-    return injection.start_ns < end_ns and start_ns <= stop_ns + min(stop_ns - injection.start_ns, _AFTERMATH_NS)
+    periods = ((each.start_ns, each.stop_ns or end_ns) for each in injection.periods)
+    return any(on_ns < end_ns and start_ns <= off_ns + min(off_ns - on_ns, _AFTERMATH_NS) for on_ns, off_ns in periods)

@@ -78,9 +78,21 @@ def _list_silences(traffic: PeerTraffic, troubles: list[Trouble], member: str, l
     own = [each for each in troubles if member in each.members and each.cause.traits.is_root]
     replies = merge_series(each.replies for each in traffic.rhythms if member in (each.leader, each.follower))
     for gap in replies.find_gaps(traffic.period, least_s) if traffic.rhythms else ():
-        is_in_sight = all(traffic.shows_link(member, each) for each in traffic.find_leaders(gap))
-        if is_in_sight and not traffic.is_in_gap(gap) and any(each.period.overlap_s(gap) > 0 for each in own):
+        meanwhile = [each for each in own if each.period.overlap_s(gap) > 0]
+        if meanwhile and meanwhile[0].has_left and gap.end_s >= traffic.period.end_s:
+            continue  # it is not meant to answer again
+        if meanwhile and not traffic.is_in_gap(gap) and _is_in_sight(traffic, member, gap, meanwhile):
             yield gap
+
+
+def _is_in_sight(traffic: PeerTraffic, member: str, gap: Interval, troubles: list[Trouble]) -> bool:
+    """Whether a member cannot have followed a leader on a link that the capture lacks."""
+    here = traffic.capture_point
+    if here is None or here == member or not traffic.requests[here].find_gaps(gap, traffic.silence_s):
+        return True
+    halts = (each for each in troubles if each.causes in ((Cause.DEAD,), (Cause.PAUSED,)))
+    is_leader_seen = all(traffic.shows_link(member, each) for each in traffic.find_leaders(gap))
+    return is_leader_seen and any(gap.length_s - each.period.overlap_s(gap) < traffic.silence_s for each in halts)
 
 
 def _infer_tenures(traffic: PeerTraffic) -> Iterator[Tenure]:
@@ -105,11 +117,11 @@ def _to_fault(traffic: PeerTraffic, trouble: Trouble) -> FaultRecord:
         and traffic.find_next_reply_s(trouble.member, end_s) > traffic.period.end_s
     ):
         stop_ns = NEVER
-    names = ", ".join(map(traffic.network.roster.names.shorten, sort_numerically(trouble.members)))
+    names = ", ".join(sort_numerically(trouble.list_places(traffic)))
     name = f"{names} ({' or '.join(cause.traits.label for cause in trouble.causes)})"
     ends = [{member} for member in trouble.members]
     if trouble.peers and trouble.cause is not Cause.DEAD and not traffic.capture_point:
         ends = [{member, peer} for member in trouble.members for peer in trouble.peers]
-    cuts = tuple(CutPeriod(start_ns, stop_ns, frozenset(each)) for each in ends if trouble.cause.traits.silences)
+    cuts = tuple(CutPeriod(start_ns, stop_ns, frozenset(each)) for each in ends if trouble.silences)
     mechanisms = frozenset([Mechanism.KILL] if trouble.cause is Cause.DEAD else [])
     return FaultRecord(name, start_ns, stop_ns, name, nodes=tuple(trouble.members), mechanisms=mechanisms, cuts=cuts)

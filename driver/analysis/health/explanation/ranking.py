@@ -2,37 +2,21 @@
 
 from __future__ import annotations
 
-from enum import IntEnum, auto
-
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.by_time import ByTime
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, PROMPT_S
 
-
-class _Tier(IntEnum):
-    STANDSTILL = auto()  # raftmon stopped the whole cluster
-    STATED = auto()
-    CAUSE = auto()
-    EFFECT = auto()
-    UNKNOWN = auto()
-
-
-_TIERS = {
-    CauseRole.STATED: _Tier.STATED,
-    CauseRole.OPERATION: _Tier.STATED,
-    CauseRole.ROOT: _Tier.CAUSE,
-    CauseRole.EFFECT: _Tier.EFFECT,
-    CauseRole.UNKNOWN: _Tier.UNKNOWN,
-}
+_STANDSTILL = -1  # raftmon stopped the whole cluster
+_TIERS = {CauseRole.STATED: 0, CauseRole.OPERATION: 0, CauseRole.ROOT: 1, CauseRole.EFFECT: 2, CauseRole.UNKNOWN: 3}
 
 
 def rank_troubles(troubles: list[Trouble]) -> list[Trouble]:
     """Return the troubles in order. What raftmon injected comes first, except for a mild rule, which comes last."""
     roots = ByTime(each for each in troubles if each.cause.traits.is_root and each.cause.traits.explains)
 
-    def weigh(trouble: Trouble) -> tuple[bool, bool, _Tier, float]:
+    def weigh(trouble: Trouble) -> tuple[bool, bool, int, float]:
         is_mild = trouble.cause is Cause.INJECTED and trouble.symptom.delay_s < PROMPT_S
         return is_mild, not trouble.injections, _find_tier(trouble, roots), -_measure_harm_s(trouble)
 
@@ -44,7 +28,7 @@ def _measure_harm_s(trouble: Trouble) -> float:
     return trouble.period.length_s / (2 if trouble.cause.traits.is_slowness else 1)
 
 
-def _find_tier(trouble: Trouble, roots: ByTime[Trouble]) -> _Tier:
+def _find_tier(trouble: Trouble, roots: ByTime[Trouble]) -> int:
     period = trouble.period
     underlying = [
         root
@@ -53,13 +37,13 @@ def _find_tier(trouble: Trouble, roots: ByTime[Trouble]) -> _Tier:
         and root.period.overlap_s(period) >= min(period.length_s / 2, KEEPALIVE_S)
     ]
     if trouble.cause is Cause.NO_LEADER and trouble.injections:
-        return _Tier.STANDSTILL
+        return _STANDSTILL
     if trouble.cause is Cause.SNAPSHOT and any(
         root.period.start_s < period.start_s - KEEPALIVE_S for root in underlying
     ):
-        return _Tier.EFFECT  # it needs the snapshot because of its earlier trouble
+        return _TIERS[CauseRole.EFFECT]  # it needs the snapshot because of its earlier trouble
     if trouble.cause is Cause.ELECTIONS and not underlying:
         at_start = roots.find(Interval(period.start_s, period.start_s))
         if all(root.member != trouble.member for root in at_start):
-            return _Tier.CAUSE
+            return _TIERS[CauseRole.ROOT]
     return _TIERS[trouble.cause.traits.role]

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
 from raftmon.driver.analysis.health.columns.series import Interval
-from raftmon.driver.analysis.health.explanation.condition import Assessment, find_course
+from raftmon.driver.analysis.health.explanation.course import find_course
 from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.storage.incidents import Incident, PhaseKind
@@ -17,18 +17,19 @@ _DEFECTS = (Cause.NO_ENTRIES, Cause.ALARM)
 """These need the reader's attention even if raftmon provoked them, as does every operation that failed."""
 
 
-def find_repeats(assessment: Assessment) -> dict[Trouble, Incident | None]:
+def find_repeats(
+    traffic: PeerTraffic, troubles: Sequence[Trouble], incidents: Sequence[Incident]
+) -> dict[Trouble, Incident | None]:
     """Return the troubles that their faults and the incidents account for, each with its incident if it has one."""
-    traffic = assessment.traffic
     repeats = {}
-    for trouble in assessment.troubles:
+    for trouble in troubles:
         is_defect = trouble.cause in _DEFECTS or trouble.cause.traits.role is CauseRole.OPERATION
         if not trouble.injections or is_defect or find_crash(traffic, trouble):
             continue
-        incidents = _select_incidents(trouble, assessment.incidents)
-        told = sorted(_list_told_periods(traffic, trouble, incidents))
+        own = _select_incidents(trouble, incidents)
+        told = sorted(_list_told_periods(traffic, trouble, own))
         if told and _measure_rest_s(find_extent(traffic, trouble), told) < traffic.stall_s:
-            repeats[trouble] = next(iter(incidents), None)
+            repeats[trouble] = next(iter(own), None)
     return repeats
 
 

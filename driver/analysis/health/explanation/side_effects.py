@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
@@ -9,11 +10,11 @@ from raftmon.driver.analysis.health.columns.series import Interval, to_delays
 from raftmon.driver.analysis.health.explanation.by_time import ByTime
 from raftmon.driver.analysis.health.explanation.sizes import find_least_delay_s, is_due_to_held_messages
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
-from raftmon.driver.analysis.health.symptoms.signs import Sign
+from raftmon.driver.analysis.health.symptoms.signs import SILENCES, Sign
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S, START_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
-_OF_LATE_TCP = (Cause.SLOW_LINK, Cause.PACKET_LOSS)  # what remains if nothing else explains it
+_OF_LATE_TCP = (Cause.SLOW_LINK, Cause.PACKET_LOSS)  # what remains if nothing else explains it, and it recurs
 _SILENCING_LOSS = 0.15  # a link that loses a smaller share does not fall silent for seconds
 
 
@@ -21,43 +22,50 @@ def drop_side_effects(traffic: PeerTraffic, troubles: list[Trouble]) -> list[Tro
     """Return the troubles that no other explains."""
     kept = []
     causes = ByTime(each for each in troubles if each.is_logged)
-    for trouble in sorted(troubles, key=lambda each: (each.cause.traits.rank, -each.period.length_s)):
+    for trouble in sorted(troubles, key=lambda each: (each.cause.rank, -each.period.length_s)):
         stays = trouble.cause.traits.role in (CauseRole.OPERATION, CauseRole.EFFECT) or trouble.cause is Cause.INJECTED
         if stays or not _is_explained(traffic, trouble, causes):
             is_on_link = trouble.symptom.sign is Sign.LATE_DELIVERIES and not traffic.is_from_monitor
+            is_on_link = is_on_link and len(trouble.symptom.waits or ()) > 1
             kept.append(replace(trouble, causes=_OF_LATE_TCP) if is_on_link else trouble)
             causes.add(trouble)
     return kept
 
 
 def _is_explained(traffic: PeerTraffic, effect: Trouble, causes: ByTime[Trouble]) -> bool:
-    """Whether other troubles of the member, or of its link, cover most of its waits or its period."""
-    near = [each for each in causes.find(effect.period.widen(RETRY_S)) if _concerns(each, effect)]
-    if any(each.cause is Cause.REMOVED_MEMBER for each in near):
-        return True  # it exits when it learns of that
-
-    fitting = (each for each in near if _has_kind(each, effect) and _has_size(traffic, each, effect))
+    """Whether other troubles cover most of a trouble's waits, or nearly all of its period, on each of its links."""
+    near = causes.find(effect.period.widen(RETRY_S))
+    near = [each for each in near if _has_kind(each, effect) and _has_size(traffic, each, effect)]
     times = effect.symptom.waits or to_delays([effect.period])
-    covered_s = sum(times.measure_cover_s(_find_reach(each, effect)) for each in fitting)
-    return covered_s > times.measure_cover_s(times.span) / 2
+    whole_s = times.measure_cover_s(times.span)
+    least_s = whole_s / 2 if effect.symptom.waits else max(whole_s / 2, whole_s - RETRY_S)
+
+    def is_covered(ends: set[str]) -> bool:
+        reaches = to_delays(_find_reach(each, effect) for each in near if _lies_on(each, effect, ends))
+        return bool(reaches.measure_covers_s(times).sum() > least_s * times.delay_s.sum() / max(whole_s, 1e-9))
+
+    if effect.symptom.sign in SILENCES and not traffic.is_from_monitor:  # only what names the member can stand for it
+        return is_covered({effect.member})
+    places = [{effect.member, peer} for peer in effect.peers] or [{*effect.members, effect.symptom.witness} - {""}]
+    return all(map(is_covered, places))
 
 
-def _concerns(cause: Trouble, effect: Trouble) -> bool:
-    """Whether two troubles meet at a member."""
-    reached = {*cause.members, cause.symptom.former_name} - {""}
-    if cause.cause is Cause.INJECTED or (cause.cause is Cause.MTU and effect.cause is Cause.PAUSED):
-        reached.update(cause.peers)  # a stuck stream silences both ends
-
-    concerned = {*effect.members, effect.symptom.witness}
-    if cause.cause is not effect.cause:
-        concerned.update(effect.symptom.link or ())
+def _lies_on(cause: Trouble, effect: Trouble, ends: set[str]) -> bool:
+    """Whether a trouble concerns a link, or one member's links."""
     if effect.cause is Cause.NO_LEADER:
         return True  # any member may be the one that a quorum lacks
-    return not reached.isdisjoint(concerned)
+    if cause.symptom.former_name in ends:
+        return True
+    if cause.symptom.member or not cause.peers:
+        return not ends.isdisjoint(cause.members)  # it is the member's own, so it is on all its links
+    links = [{cause.member, peer} for peer in cause.peers]
+    return any(ends <= link for link in links)
 
 
 def _has_kind(cause: Trouble, effect: Trouble) -> bool:
     """Whether one kind of trouble can produce the other. What raftmon injected has no other cause."""
+    if cause.cause is Cause.REMOVED_MEMBER and cause.symptom.sign is Sign.LEADER_REMOVED:
+        return effect.cause is Cause.NO_LEADER
     if effect.is_logged or not cause.cause.traits.explains:
         return False
     own = {each for each in effect.injections if each.mechanisms and effect.cause.traits.mechanisms}
@@ -65,7 +73,7 @@ def _has_kind(cause: Trouble, effect: Trouble) -> bool:
         return False
     if cause.cause is Cause.INJECTED and effect.symptom.sign in (Sign.SILENCE, Sign.ONLY_HEARTBEATS):
         return False  # no rule on messages freezes a process, or keeps a leader from sending
-    return cause.cause.traits.rank <= effect.cause.traits.rank
+    return cause.cause.rank <= effect.cause.rank
 
 
 def _has_size(traffic: PeerTraffic, cause: Trouble, effect: Trouble) -> bool:
@@ -75,13 +83,15 @@ def _has_size(traffic: PeerTraffic, cause: Trouble, effect: Trouble) -> bool:
     if cause.cause is Cause.SLOW_LINK:
         return cause.symptom.delay_s >= find_least_delay_s(effect.symptom)
     if 0 < cause.symptom.loss < _SILENCING_LOSS:
-        return not effect.cause.traits.silences or effect.symptom.period.length_s < KEEPALIVE_S
+        return not effect.silences or effect.symptom.period.length_s < KEEPALIVE_S
     return True
 
 
 def _find_reach(cause: Trouble, effect: Trouble) -> Interval:
     """Return the period in which a trouble has side effects. TCP and Raft take a while to recover."""
     period = cause.period
+    if cause.cause is Cause.REMOVED_MEMBER and effect.cause in (Cause.DEAD, Cause.NO_LEADER, Cause.MISSING):
+        return Interval(period.start_s - RETRY_S, math.inf)  # it exits when it learns of that
     if cause.cause is Cause.DEAD and period.overlap_s(effect.period) > -STALL_S:
         if effect.cause.traits.is_slowness:  # Raft stops before the port closes, and resumes well after it has opened
             return period.widen(RETRY_S)

@@ -15,11 +15,11 @@ from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 def blame_slow_monitor(traffic: PeerTraffic, troubles: list[Trouble]) -> list[Trouble]:
     """Return the troubles without those that the wait in the monitor's queue explains, and one for that wait."""
-    overload = traffic.run.overload
+    overload = traffic.run.counters.bottleneck
     if overload is None:
         return troubles
-    period = traffic.to_period(overload.start_ns, overload.stop_ns).widen(STALL_S)
-    explained = [trouble for trouble in troubles if _is_explained(traffic, trouble, period, overload.longest_wait_s)]
+    period = traffic.to_period(overload.first_ns, overload.last_ns).widen(STALL_S)
+    explained = [trouble for trouble in troubles if _is_explained(traffic, trouble, period, overload.wait_ms.max / 1e3)]
     if not explained:
         return troubles
 

@@ -7,8 +7,23 @@ from enum import Enum, auto
 
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval
+from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
+from raftmon.driver.quantities import enumerate_nodes
 from raftmon.driver.storage.fault_record import FaultRecord
+
+_OF_A_PATH = (
+    Cause.SLOW_LINK,
+    Cause.NARROW_LINK,
+    Cause.PACKET_LOSS,
+    Cause.ONE_WAY_LOSS,
+    Cause.MTU,
+    Cause.UNREACHABLE,
+    Cause.REFUSED,
+    Cause.RESET,
+    Cause.UNEXPLAINED,
+)
 
 
 class TroubleOrigin(Enum):
@@ -42,6 +57,7 @@ class Trouble:
     is_logged: bool = False  # ``period`` is exact
     ignored_leader: str = ""  # that got no reply from the member during ``period``
     episodes: int = 1
+    has_left: bool = False  # its member was removed afterwards, for good
 
     @property
     def cause(self) -> Cause:
@@ -52,3 +68,19 @@ class Trouble:
     def member(self) -> str:
         """The first member."""
         return self.members[0]
+
+    @property
+    def silences(self) -> bool:
+        """Whether its members cannot vote on its links meanwhile. A link that loses only some packets lets them."""
+        return self.cause.traits.silences and not 0 < self.symptom.loss < 1
+
+    def list_places(self, traffic: PeerTraffic) -> list[str]:
+        """Return its members, or the links of the capturing member: either end of those may be at fault."""
+        shorten = traffic.network.roster.names.shorten
+        if self.cause in _OF_A_PATH and self.member == traffic.capture_point and self.peers:
+            member, *peers = map(shorten, (self.member, *self.peers))
+            if len(peers) == 1:
+                return [f"the link between {enumerate_nodes((member, *peers))}"]
+            if self.symptom.sign is not Sign.NOTHING_LEAVES:
+                return [f"the links of {member} with {enumerate_nodes(peers)}"]
+        return list(map(shorten, self.members))

@@ -8,12 +8,7 @@ from dataclasses import replace
 
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval, merge_series
-from raftmon.driver.analysis.health.explanation.attribution import (
-    SymptomCauses,
-    choose_causes,
-    find_injections,
-    find_origin,
-)
+from raftmon.driver.analysis.health.explanation.attribution import choose_causes, find_injections, find_origin
 from raftmon.driver.analysis.health.explanation.by_time import ByTime
 from raftmon.driver.analysis.health.explanation.patterns import join_patterns
 from raftmon.driver.analysis.health.explanation.ranking import rank_troubles
@@ -31,16 +26,26 @@ from raftmon.driver.analysis.messages.arrivals import find_first_crossing_ns
 from raftmon.setup.util.events import NodeDied
 from raftmon.setup.util.numeric_order import sort_numerically
 
+_TOGETHER = {
+    Sign.NO_ROUTE: Sign.MOST_PEERS_UNHEARD,
+    Sign.PEER_UNHEARD: Sign.MOST_PEERS_UNHEARD,
+    Sign.UNHEARD: Sign.MOST_PEERS_UNHEARD,
+    Sign.REFUSES_WITHOUT_EXIT: Sign.MOST_PEERS_REFUSE,
+    Sign.REFUSES_WHILE_RUNNING: Sign.MOST_PEERS_REFUSE,
+}
+
 
 def explain_symptoms(traffic: PeerTraffic, symptoms: list[Symptom]) -> list[Trouble]:
     """Return one trouble for each cause, without its side effects, and the most important first."""
-    readings = [choose_causes(traffic, each) for each in symptoms if each.sign.causes]
+    explicable = [
+        choose_causes(traffic, each) for each in _join_at_capture_point(traffic, symptoms) if each.sign.causes
+    ]
 
-    everything = ByTime(readings)
-    alike: dict[tuple[str, Cause], list[SymptomCauses]] = defaultdict(list)
-    for reading in sorted(readings, key=lambda each: each.period):
-        member = reading.symptom.member or _choose_end(traffic, reading, everything)
-        alike[member, reading.causes[0]].append(reading)
+    everything = ByTime(explicable)
+    alike: dict[tuple[str, Cause], list[Symptom]] = defaultdict(list)
+    for symptom in sorted(explicable, key=lambda each: each.period):
+        member = symptom.member or _choose_end(traffic, symptom, everything)
+        alike[member, symptom.causes[0]].append(symptom)
 
     waits = {each.member: each.waits for each in symptoms if each.sign is Sign.STRAY_WAITS}
     troubles = []
@@ -51,6 +56,27 @@ def explain_symptoms(traffic: PeerTraffic, symptoms: list[Symptom]) -> list[Trou
     troubles = blame_slow_monitor(traffic, troubles)
     troubles = [_add_silence(traffic, each, waits.get(each.member)) for each in troubles]
     return rank_troubles([_end_with_contact(traffic, each) for each in troubles])
+
+
+def _join_at_capture_point(traffic: PeerTraffic, symptoms: list[Symptom]) -> Iterator[Symptom]:
+    """Give symptoms to the links of the capturing member if most peers had them together, and lost them together."""
+    here = traffic.capture_point
+    of_peers = [each for each in symptoms if here and each.sign in _TOGETHER and each.member != here]
+    for symptom in symptoms:
+        if here and symptom in of_peers and (symptom.sign, symptom.period) != (Sign.NO_ROUTE, traffic.period):
+            sign = _TOGETHER[symptom.sign]
+            alike = (
+                each
+                for each in of_peers
+                if _TOGETHER[each.sign] is sign and traffic.coincide(each.period, symptom.period)
+            )
+            peers = tuple(sort_numerically({each.member for each in alike}))
+            if len(peers) > max((len(traffic.members) - 1) / 2, 1):
+                yield replace(
+                    symptom, sign=sign, member="", link=(here, symptom.member), is_directed=False, peers=peers
+                )
+                continue
+        yield symptom
 
 
 def _add_silence(traffic: PeerTraffic, trouble: Trouble, waits: Waits | None) -> Trouble:
@@ -85,15 +111,16 @@ def _end_with_contact(traffic: PeerTraffic, trouble: Trouble) -> Trouble:
     return replace(trouble, period=Interval(trouble.period.start_s, traffic.to_seconds(arrived_ns)))
 
 
-def _choose_end(traffic: PeerTraffic, reading: SymptomCauses, everything: ByTime[SymptomCauses]) -> str:
+def _choose_end(traffic: PeerTraffic, symptom: Symptom, everything: ByTime[Symptom]) -> str:
     """Return the end of a link that was down, or has this trouble with more peers, or else is cut off by it."""
-    assert reading.symptom.link is not None
-    source, target = reading.symptom.link
-    cause, period = reading.causes[0], reading.period
+    assert symptom.link is not None
+    source, target = symptom.link
+    cause, period = symptom.causes[0], symptom.period
     meanwhile = everything.find(period)
-    similar = {frozenset(each.symptom.link) for each in meanwhile if each.symptom.link and each.causes[0] is cause}
+    alike = (each for each in meanwhile if each.causes[0] is cause and _may_be_one(each.period, period))
+    similar = {frozenset(each.link) for each in alike if each.link}
     deaths = [each for each in meanwhile if each.causes == (Cause.DEAD,)]
-    dead = {each.symptom.member for each in deaths}
+    dead = {each.member for each in deaths}
     later_half = Interval(period.end_s - max(period.length_s / 2, STALL_S), period.end_s)
 
     def weigh(member: str, other: str) -> tuple[int, ...]:
@@ -109,48 +136,57 @@ def _choose_end(traffic: PeerTraffic, reading: SymptomCauses, everything: ByTime
     return source if weigh(source, target) > weigh(target, source) else target
 
 
-def _split_into_episodes(
-    traffic: PeerTraffic, readings: list[SymptomCauses]
-) -> Iterator[tuple[Interval, list[SymptomCauses]]]:
-    """Yield the readings that follow each other closely, with their period. A run's log has the exact periods."""
-    episodes: list[tuple[Interval, list[SymptomCauses]]] = []
-    for reading in readings:
-        if episodes and reading.period.start_s <= episodes[-1][0].end_s + STALL_S:
-            period, parts = episodes.pop()
-            episodes.append((period.join(reading.period), [*parts, reading]))
+def _may_be_one(one: Interval, other: Interval) -> bool:
+    """Whether the troubles of two links can be one. Signs on a quiet link are rare, so their periods may differ."""
+    return (
+        one.overlap_s(other) > -STALL_S
+        and max(abs(one.start_s - other.start_s), abs(one.end_s - other.end_s)) < RETRY_S
+    )
+
+
+def _split_into_episodes(traffic: PeerTraffic, symptoms: list[Symptom]) -> Iterator[tuple[Interval, list[Symptom]]]:
+    """Yield the symptoms that follow each other closely, with their period. A run's log has the exact periods."""
+    episodes: list[tuple[Interval, list[Symptom]]] = []
+    for symptom in symptoms:
+        for number, (period, parts) in reversed(list(enumerate(episodes))[-len(traffic.members) :]):
+            is_same_place = any(each.ends >= symptom.ends or each.ends <= symptom.ends for each in parts)
+            if symptom.period.start_s <= period.end_s + STALL_S and (
+                is_same_place or traffic.is_from_monitor or _may_be_one(period, symptom.period)
+            ):
+                episodes[number] = period.join(symptom.period), [*parts, symptom]
+                break
         else:
-            episodes.append((reading.period, [reading]))
+            episodes.append((symptom.period, [symptom]))
 
     crashed = {death.node for death in traffic.run.log.select(NodeDied)}
     for period, parts in episodes:
-        logged = [each for each in parts if each.symptom.is_logged]
+        logged = [each for each in parts if each.is_logged]
         if not logged:
             yield period, parts
         elif len(logged) > 1:  # the peers did not notice that it ran in between
             yield from ((each.period, [each]) for each in logged)
-        elif logged[0].symptom.member in crashed:  # the peers notice a crash before the run does
+        elif logged[0].member in crashed:  # the peers notice a crash before the run does
             yield Interval(period.start_s, logged[0].period.end_s), parts
         else:
             yield logged[0].period, parts
 
 
-def _measure_clarity(reading: SymptomCauses) -> tuple[bool, float]:
+def _measure_clarity(symptom: Symptom) -> tuple[bool, float]:
     """Prefer a long symptom that cites packets. One that rules out the look-alikes counts double."""
-    weight = 2 if len(reading.causes) == 1 else 1
-    return reading.symptom.evidence is not None, weight * reading.period.length_s
+    weight = 2 if len(symptom.causes) == 1 else 1
+    return symptom.evidence is not None, weight * symptom.period.length_s
 
 
-def _make_trouble(traffic: PeerTraffic, member: str, period: Interval, parts: list[SymptomCauses]) -> Trouble:
-    main = max(parts, key=_measure_clarity)
-    symptom = main.symptom
-    logged = next((each for each in parts if each.symptom.is_logged), None)
-    certain = logged or main
+def _make_trouble(traffic: PeerTraffic, member: str, period: Interval, parts: list[Symptom]) -> Trouble:
+    symptom = max(parts, key=_measure_clarity)
+    logged = next((each for each in parts if each.is_logged), None)
+    certain = logged or symptom
     members = (member, *(each for each in symptom.others if each != member))
-    ends = {end for each in parts for end in each.symptom.link or ()}
+    ends = {end for each in parts for end in each.link or ()}
 
     injections = find_injections(traffic, certain, symptom.ends, period)
     for part in parts:
-        if injections and part.symptom.link and not logged:  # another fault may have hit another link
+        if injections and part.link and not logged:  # another fault may have hit another link
             injections += find_injections(traffic, part, {member}, part.period)
 
     origin = TroubleOrigin.INJECTION if injections else find_origin(traffic, certain)

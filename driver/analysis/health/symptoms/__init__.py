@@ -2,7 +2,7 @@
 
 To add one:
 1. Add its ``Sign`` to ``signs.py``, with the causes that can produce it. A new cause is a record in ``../causes.py``.
-   Give it an unused rank, larger than that of each cause that can produce it, and a row in docs/reference/causes.md.
+   Put it after each cause that can produce it, and give it a row in docs/reference/causes.md.
    A sign without a cause becomes a note, and leaves the cluster healthy.
 2. Write a function from ``PeerTraffic`` to symptoms. ``find_lossy_links`` is a short example for TCP, and
    ``find_failed_snapshots`` for Raft messages. A capture on one member (``traffic.capture_point``) has only its links.

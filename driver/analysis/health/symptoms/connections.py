@@ -1,10 +1,11 @@
-"""Detects connections that fail: a dead process, a firewall, resets, and a member that rejects its peer."""
+"""Detects connections that fail: a firewall, resets, and a member that rejects its peer."""
 
 from __future__ import annotations
 
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 
 import numpy as np
 
@@ -12,6 +13,7 @@ from raftmon.driver.analysis.health.columns.series import Interval, merge_series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.signs import Sign
+from raftmon.driver.analysis.health.symptoms.silences import MIN_REFUSALS, find_exit, is_starting, select_delivered
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.timing import (
     DRAIN_S,
@@ -23,7 +25,7 @@ from raftmon.driver.analysis.health.visibility.timing import (
     STALL_S,
     START_S,
 )
-from raftmon.driver.analysis.health.visibility.traffic import STREAMS, PeerTraffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.monitor.packets.view import RST, SYN
 
 _MIN_ATTEMPTS = 3
@@ -40,64 +42,24 @@ _ERRORS = {"cluster ID mismatch": Sign.CLUSTER_ID_ERROR, "removed": Sign.REMOVED
 
 
 def find_refusals(traffic: PeerTraffic) -> Iterator[Symptom]:
-    """Yield the periods in which a member's port refused a peer."""
+    """Yield the periods in which the port of a running member refused a peer."""
     for link, sent in traffic.links.items():
+        member = link[1]
         dials = sent[sent.is_dial]
         is_accepted = np.isfinite(dials.acked_s)
         for refused in dials[~is_accepted & np.isfinite(dials.reset_s)].split(RETRY_S, dials[is_accepted]):
-            is_lasting = len(refused) >= _MIN_ATTEMPTS and refused.period.length_s >= STALL_S / 2
-            if is_lasting and not _is_starting(traffic, link[1], refused.period):
-                yield from _classify_refusal(traffic, link, refused)
-
-
-def _is_starting(traffic: PeerTraffic, member: str, period: Interval) -> bool:
-    """Whether the member has yet to start for the first time, alone or with its cluster."""
-    life = traffic.signs_of_life[member]
-    if not life or life.period.start_s < period.start_s or period.length_s > START_S:
-        return False
-    is_new_peer = period.start_s > traffic.period.start_s + STALL_S or member == traffic.capture_point
-    is_new_cluster = bool(traffic.rhythms) and not traffic.find_leaders(Interval(-np.inf, period.end_s - DRAIN_S))
-    return is_new_peer or is_new_cluster
-
-
-def _classify_refusal(traffic: PeerTraffic, link: Link, refused: Segments) -> Iterator[Symptom]:
-    dialler, member = link
-    period = refused.period
-    port = int(refused.port[0])
-
-    # A process that shuts down closes its port first, and writes for a little longer.
-    life = traffic.signs_of_life[member]
-    later_half = Interval(period.start_s + period.length_s / 2, period.end_s - DRAIN_S)
-    onset = Interval(period.start_s - KEEPALIVE_S, period.end_s - MOMENT_S)
-    closed = traffic.find_exit((member, dialler), onset)
-    sent = traffic.links[link].during(later_half)
-    alive = life.during(later_half) or sent[sent.is_new_data & (sent.wait_s < STALL_S)]  # it still has a connection
-    has_exited = len(closed) >= STREAMS and period.length_s < START_S and period.end_s < traffic.period.end_s - PROMPT_S
-    if alive and not has_exited:
-        if period.length_s >= KEEPALIVE_S:
-            yield Symptom(
-                Sign.REFUSES_WHILE_RUNNING,
-                period,
-                refused.cite(),
-                member=member,
-                link=link,
-                port=port,
-                proof=alive.first_packet,
-            )
-    elif closed:
-        yield Symptom(
-            Sign.REFUSES_AFTER_EXIT,
-            period,
-            refused.cite(),
-            member=member,
-            peers=(dialler,),
-            port=port,
-            proof=closed.first_packet,
-        )
-    elif life.during(onset):
-        yield Symptom(Sign.REFUSES_WITHOUT_EXIT, period, refused.cite(), link=link, port=port)
-    else:
-        yield Symptom(Sign.REFUSES_IN_SILENCE, period, refused.cite(), member=member, peers=(dialler,), port=port)
+            period = refused.period
+            if len(refused) < MIN_REFUSALS or period.length_s < KEEPALIVE_S or is_starting(traffic, member, period):
+                continue
+            later_half = Interval(period.start_s + period.length_s / 2, period.end_s - DRAIN_S)
+            if alive := traffic.signs_of_life[member].during(later_half) or select_delivered(sent, period):
+                is_brief = period.length_s < START_S and period.end_s < traffic.period.end_s - PROMPT_S
+                closed = find_exit(traffic, member, period) if is_brief else None
+                sign = Sign.SHUTS_DOWN if closed else Sign.REFUSES_WHILE_RUNNING
+                symptom = Symptom(
+                    sign, period, refused.cite(), member=member, peers=link[:1], port=int(refused.port[0])
+                )
+                yield replace(symptom, link=None if closed else link, proof=(closed or alive).first_packet)
 
 
 def find_filtered_ports(traffic: PeerTraffic) -> Iterator[Symptom]:

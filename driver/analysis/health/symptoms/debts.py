@@ -158,7 +158,8 @@ def _measure_commits(traffic: PeerTraffic, rhythm: Rhythm) -> Debts:
     if rhythm.replication:
         commit_s = traffic.commits.find_times(rhythm.replication.appends.index)
     else:
-        commit_s = requests.find_next_s(majority_s)
+        # The majority is only estimated. If the leader went on before it, that message may have been the commit.
+        commit_s = np.minimum(requests.find_next_s(majority_s), rhythm.requests.find_next_s(entries.time_s))
     next_s = requests.find_next_s(entries.time_s + BURST_S / 3)
     beat_s = rhythm.beats.find_previous_s(entries.time_s + BURST_S / 3) + (measure_interval_s(rhythm.beats) or 0)
 

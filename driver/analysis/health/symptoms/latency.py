@@ -29,7 +29,6 @@ MIN_SAMPLES = 8
 _MIN_SLOW_PERIOD_S = 1.5  # a single stall of a host is shorter
 _STEADY_FACTOR = 1.5  # between the median and the floor of a link without a queue
 _BEAT_TOLERANCE = 0.95  # a round trip of this share of the heartbeat interval reaches it
-_CLOCK_ERROR = 0.2  # of the round trip. Clocks that differ by more do not show the direction
 MIN_SPACING_S = 0.004  # TCP timestamps count milliseconds
 
 
@@ -76,19 +75,14 @@ def _may_be_the_host(traffic: PeerTraffic, link: Link, period: Interval, slow: D
 
 def _classify_slow_link(traffic: PeerTraffic, link: Link, slow: Delays, usual_s: float) -> Symptom:
     total_s = sum(traffic.measure_network_s(each, slow.period, MEDIAN) for each in (link, link[::-1]))
-    measured_s = _measure_one_way(traffic, link, slow)
-    forward_s = _estimate_one_way(traffic, link, slow, total_s) if measured_s is None else measured_s
+    forward_s = _measure_one_way(traffic, link, slow)
     is_directed = forward_s is not None and abs(forward_s - total_s / 2) > total_s / 4
-
-    if is_directed:
-        sign = Sign.SLOW_ONE_WAY_BY_CLOCKS if measured_s is None else Sign.SLOW_ONE_WAY
-    elif _is_distance(traffic, link, slow):
+    if not is_directed and _is_distance(traffic, link, slow):
         return Symptom(
             Sign.STEADY_DISTANCE, slow.period, link=min(link, link[::-1]), delay_s=total_s, usual_s=traffic.beat_s
         )
-    else:
-        sign = Sign.SLOW_ROUND_TRIP if measured_s is None else Sign.SLOW_BOTH_WAYS
 
+    sign = Sign.SLOW_ONE_WAY if is_directed else Sign.SLOW_ROUND_TRIP
     if forward_s is not None and forward_s < total_s / 2:
         link = link[::-1]
     period = Interval(slow.period.start_s, slow.ends.period.end_s)
@@ -107,13 +101,4 @@ def _measure_one_way(traffic: PeerTraffic, link: Link, slow: Delays) -> float | 
     sent_s, replies_s = (each.queued_s[~np.isnan(each.queued_s)] for each in (sent, replies))
     if was_fast and len(sent_s) and len(replies_s):
         return quantile(sent_s, MEDIAN) + slow.median_s - quantile(replies_s, UPPER_QUARTILE)
-    return None
-
-
-def _estimate_one_way(traffic: PeerTraffic, link: Link, slow: Delays, total_s: float) -> float | None:
-    """Like ``_measure_one_way``, from the wall-clock time in the responses to etcd's probes."""
-    replies = traffic.links[link[::-1]].during(slow.period)
-    ages_s = replies.age_s[~np.isnan(replies.age_s)]
-    if len(ages_s) and -_CLOCK_ERROR <= ages_s.min() / total_s <= 1 + _CLOCK_ERROR:
-        return slow.median_s - float(ages_s.min())
     return None

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import FIRST_DECILE, LOWER_QUARTILE
+from raftmon.driver.analysis.health.columns.series import FIRST_DECILE, LOWER_QUARTILE, Interval
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.debts import Debt
 from raftmon.driver.analysis.health.symptoms.lag import classify_lag
@@ -97,7 +97,9 @@ def _find_own_waits(traffic: PeerTraffic, member: str, everyone: Mapping[str, Wa
         symptom = Symptom(Sign.BRIEF_SILENCE, group.span, group.cite(), member=member, waits=group)
         life = traffic.signs_of_life[member].during(group.span.widen(-DRAIN_S))
         if len(group) == 1 and not life:
-            yield symptom
+            resumed = traffic.requests[member].during(Interval(group.span.end_s, group.span.end_s).widen(DRAIN_S))
+            if resumed or not (group.has_led and traffic.capture_point):  # else it may only have resigned
+                yield symptom
         elif len(group) == 1 and group.holdup[0] == Holdup.DISK:
             sign = Sign.LEADER_STOPS if group.has_led else Sign.FOLLOWER_STOPS
             yield replace(symptom, sign=sign, proof=life.first_packet)

@@ -16,8 +16,7 @@ from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.timing import MOMENT_S, PROMPT_S, RETRY_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import STREAMS, PeerTraffic
-from raftmon.monitor.packets.view import ACK
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 LARGE_BYTES = 500
 """Of payload. Every IPv4 path carries smaller packets."""
@@ -31,7 +30,9 @@ _TRIP_TOLERANCE = 1.2  # by this factor one round trip may exceed the previous o
 def find_blackouts(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which nothing that a member sent to a peer was acknowledged."""
     for link in traffic.links:
-        yield from find_blackouts_of(traffic, link)
+        for blackout in find_blackouts_of(traffic, link):
+            if traffic.packets[link[1]].during(blackout.period.widen(-IN_FLIGHT_S)):  # else it is a silence
+                yield blackout
 
 
 def find_blackouts_of(traffic: PeerTraffic, link: Link) -> Iterator[Symptom]:
@@ -55,25 +56,11 @@ def find_blackouts_of(traffic: PeerTraffic, link: Link) -> Iterator[Symptom]:
         # On a very slow link, the acknowledgements may still be under way.
         round_trip_s = traffic.measure_network_s(link, Interval(period.start_s - STALL_S, period.end_s), MEDIAN)
         if period.length_s >= max(STALL_S, 2 * round_trip_s):
-            yield _find_dead_end(traffic, link, lost.period, period) or _classify_blackout(traffic, link, lost, period)
-
-
-def _find_dead_end(traffic: PeerTraffic, link: Link, lost: Interval, period: Interval) -> Symptom | None:
-    """Return the end of a link whose process ended when the link fell silent, as at the shutdown of its host."""
-    onset = Interval(period.start_s - STALL_S, period.start_s + STALL_S)
-    for member, peer in (link, link[::-1]):
-        closed = traffic.find_exit((member, peer), onset)
-        if len(closed) < STREAMS or closed.period.length_s > IN_FLIGHT_S:
-            continue
-        exit_s = closed.period.end_s
-        afterwards = Interval(exit_s + MOMENT_S, max(exit_s + STALL_S, min(lost.end_s - STALL_S, exit_s + RETRY_S)))
-        if afterwards.end_s <= traffic.period.end_s and not traffic.signs_of_life[member].during(afterwards):
-            return Symptom(Sign.OFFLINE_AFTER_EXIT, period, closed.cite(), member=member)
-    return None
+            yield _classify_blackout(traffic, link, lost, period)
 
 
 def _classify_blackout(traffic: PeerTraffic, link: Link, lost: Segments, period: Interval) -> Symptom:
-    """Classify a blackout by what is seen of the other direction, and of the source's other peers."""
+    """Classify a blackout by what is seen of the other direction."""
     source, target = link
     evidence = lost[lost.is_repeat].cite()
     meanwhile = Interval(lost.period.start_s + IN_FLIGHT_S, lost.period.end_s)
@@ -81,29 +68,7 @@ def _classify_blackout(traffic: PeerTraffic, link: Link, lost: Segments, period:
     if heard := replies[replies.is_new & (replies.acked_s <= lost.period.end_s + MOMENT_S / 2)]:
         return Symptom(Sign.BLACKOUT_ONE_WAY, period, evidence, link=link, loss=1, proof=heard.first_packet)
 
-    member = ""
-    unheard = _list_unheard_peers(traffic, source, meanwhile)
-    if replies.is_dial.any() and not np.any(replies.flags == ACK):
-        sign = Sign.BLACKOUT_WITH_DIALS
-    elif replies:
-        sign = Sign.BLACKOUT_BOTH_WAYS
-    elif target == traffic.capture_point:
-        sign = Sign.NOTHING_LEAVES
-    elif source != traffic.capture_point or len(unheard) < 2:
-        sign = Sign.PEER_UNHEARD
-    elif len(unheard) <= (len(traffic.members) - 1) / 2:
-        sign, member = Sign.PEER_UNHEARD, target
-    else:
-        sign, member = Sign.MOST_PEERS_UNHEARD, source
-    return Symptom(sign, period, evidence, member=member, link=link, is_directed=False, peers=unheard, loss=1)
-
-
-def _list_unheard_peers(traffic: PeerTraffic, member: str, period: Interval) -> tuple[str, ...]:
-    return tuple(
-        peer
-        for (source, peer), sent in traffic.links.items()
-        if source == member and sent.during(period).is_repeat.any() and not traffic.links[peer, source].during(period)
-    )
+    return Symptom(Sign.BLACKOUT, period, evidence, link=link, is_directed=False, loss=1)
 
 
 def find_lossy_links(traffic: PeerTraffic) -> Iterator[Symptom]:
@@ -115,9 +80,15 @@ def find_lossy_links(traffic: PeerTraffic) -> Iterator[Symptom]:
             if losses.count_ticks(PROMPT_S) < _MIN_LOSSES or share < _MIN_LOSS_SHARE:
                 continue
 
-            is_one_way = _measure_loss(traffic.links[target, source].during(period)) < share / 4
-            sign = Sign.LOSS_ONE_WAY if is_one_way else Sign.LOSS_BOTH_WAYS
-            yield Symptom(sign, period, losses.cite(), link=(source, target), is_directed=is_one_way, loss=share)
+            # A late packet that others overtake looks lost, and a short cut shows in whichever direction was busy.
+            back = traffic.links[target, source].during(period)
+            sign = Sign.LOSS
+            if sent.during(period).was_overtaken.sum() + back.was_overtaken.sum() >= len(losses) / 4:
+                sign = Sign.LOSS_OR_REORDERING
+            elif _measure_loss(back) < share / 4 and not back.find_gaps(period, STALL_S):
+                sign = Sign.LOSS_ONE_WAY
+            is_directed = sign is Sign.LOSS_ONE_WAY
+            yield Symptom(sign, period, losses.cite(), link=(source, target), is_directed=is_directed, loss=share)
 
 
 def _measure_loss(sent: Segments) -> float:

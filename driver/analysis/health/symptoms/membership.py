@@ -1,4 +1,4 @@
-"""Detects members that are not where their peers expect them: hosts without a route, moved members, absent ones."""
+"""Detects members that are not where their peers expect them: moved members, and absent ones."""
 
 from __future__ import annotations
 
@@ -8,60 +8,15 @@ from urllib.parse import urlsplit
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import Citation, Interval, Series, merge_series
+from raftmon.driver.analysis.health.columns.series import Citation, Series
 from raftmon.driver.analysis.health.members.roster import UNKNOWN_PEER, Link
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.sight import Sight
-from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S
+from raftmon.driver.analysis.health.visibility.timing import RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _LASTING_SHARE = 0.7  # of the recording. For a shorter time, a peer that is starting dials nobody
-
-
-def find_unreachable_hosts(traffic: PeerTraffic) -> Iterator[Symptom]:
-    """Yield the periods in which ICMP said that there is no route to a member. Often no packet leaves for it at all."""
-    gaps = {link: list(_list_routeless_periods(traffic, link)) for link in traffic.network.undelivered}
-    for (source, target), found in gaps.items():
-        for period, errors in found:
-            # Several hosts rarely fail or return at the same moment.
-            peers = [link for link in gaps if link[0] == source]
-            alike = [link for link in peers if any(_coincides(traffic, period, other) for other, _ in gaps[link])]
-            lasting = [link for link in peers if any(other.overlap_s(period) > 0 for other, _ in gaps[link])]
-            if len(alike) == len(peers) > 1 or len(lasting) == len(peers) > 2:
-                sign, member = Sign.NO_ROUTE_TO_ANY_PEER, source
-            else:
-                sign, member = Sign.NO_ROUTE, target
-            yield Symptom(sign, period, errors.cite(), member=member, link=(source, target), is_directed=False)
-
-
-def _list_routeless_periods(traffic: PeerTraffic, link: Link) -> Iterator[tuple[Interval, Series]]:
-    """Yield the silences of a link's target in which its source got ICMP errors, and those errors."""
-    heard = traffic.links[link[::-1]]
-    for run in traffic.network.undelivered[link].during(traffic.period).split(np.inf, heard):
-        last_s = max(float(heard.find_previous_s(run.time_s[:1])[0]), traffic.period.start_s)
-        next_s = min(float(heard.find_next_s(run.time_s[-1:])[0]), traffic.period.end_s)
-        if next_s - last_s >= KEEPALIVE_S or not heard:
-            yield Interval(last_s, next_s), run
-
-
-def _coincides(traffic: PeerTraffic, one: Interval, other: Interval) -> bool:
-    """Whether two silences began or ended together, within the recording. Followers talk only in keepalives."""
-    began = abs(one.start_s - other.start_s) < KEEPALIVE_S and one.start_s > traffic.period.start_s
-    return began or (abs(one.end_s - other.end_s) < KEEPALIVE_S and one.end_s < traffic.period.end_s)
-
-
-def find_own_outages(traffic: PeerTraffic) -> Iterator[Symptom]:
-    """Yield the periods in which a capture on a member of etcd has no packet, not even its peers' keepalives."""
-    member = traffic.capture_point
-    if member is None or not traffic.rhythms:
-        return
-    packets = merge_series(traffic.links.values())
-    for gap in packets.find_gaps(packets.period, KEEPALIVE_S):
-        before, after = (Interval(end_s - STALL_S, end_s + STALL_S) for end_s in gap)
-        if all(sent.during(before) and sent.during(after) for sent in traffic.links.values()):
-            packet = packets.during(Interval(gap.end_s, np.inf)).first_packet
-            yield Symptom(Sign.NO_PACKETS, gap, Citation(packet), member=member)
 
 
 def find_moved_members(traffic: PeerTraffic) -> Iterator[Symptom]:

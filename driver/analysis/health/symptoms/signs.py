@@ -25,8 +25,25 @@ class Sign(Enum):
     LOGGED_DOWNTIME = (Cause.DEAD,)
     LOGGED_CUT = (Cause.UNREACHABLE,)
     LOGGED_PAUSE = (Cause.PAUSED,)
-    SILENCE = (Cause.PAUSED,)
+
+    # silences.py
     SILENCE_AFTER_EXIT = (Cause.DEAD,)
+    REFUSES_AFTER_EXIT = (Cause.DEAD,)
+    REFUSES_WITHOUT_EXIT = (Cause.REFUSED, Cause.DEAD)
+    REFUSES_IN_SILENCE = (Cause.DEAD, Cause.REFUSED)
+    SILENCE = (Cause.PAUSED,)
+    NO_ROUTE = (Cause.UNREACHABLE,)
+    NOTHING_LEAVES = (Cause.UNREACHABLE, Cause.ONE_WAY_LOSS, Cause.REFUSED)
+    PEER_UNHEARD = (Cause.UNREACHABLE, Cause.ONE_WAY_LOSS, Cause.REFUSED)
+    MOST_PEERS_UNHEARD = (Cause.UNREACHABLE, Cause.ONE_WAY_LOSS, Cause.REFUSED)  # step 4 makes these two
+    MOST_PEERS_REFUSE = (Cause.REFUSED,)
+    NO_PACKETS = (Cause.MISSING,)
+    UNHEARD = (Cause.UNREACHABLE,)
+
+    # removals.py
+    REMOVED = ()
+    NO_LONGER_DIALLED = ()
+    LEADER_REMOVED = (Cause.REMOVED_MEMBER,)
 
     # statements.py
     NOSPACE_ALARM = (Cause.ALARM,)
@@ -38,9 +55,6 @@ class Sign(Enum):
     HELD_PACKETS = (Cause.INJECTED_PACKETS,)  # step 4 measures them, and only where there is another symptom
 
     # membership.py
-    NO_ROUTE = (Cause.UNREACHABLE,)
-    NO_ROUTE_TO_ANY_PEER = (Cause.UNREACHABLE,)
-    NO_PACKETS = (Cause.UNREACHABLE,)
     STATES_OTHER_ADDRESS = (Cause.MOVED,)
     OTHER_ADDRESS_DIALLED = (Cause.MOVED,)
     DIALS_NOBODY = (Cause.UNRESOLVED, Cause.REFUSED)
@@ -50,9 +64,7 @@ class Sign(Enum):
 
     # connections.py
     REFUSES_WHILE_RUNNING = (Cause.REFUSED,)
-    REFUSES_AFTER_EXIT = (Cause.DEAD,)
-    REFUSES_WITHOUT_EXIT = (Cause.REFUSED, Cause.DEAD)
-    REFUSES_IN_SILENCE = (Cause.DEAD, Cause.REFUSED)
+    SHUTS_DOWN = (Cause.DEAD,)
     PORT_IGNORES = (Cause.REFUSED,)
     DIALS_FAIL = (Cause.UNEXPLAINED,)
     RESETS = (Cause.RESET,)
@@ -77,15 +89,11 @@ class Sign(Enum):
     UNKNOWN_CALLER = (Cause.REMOVED_MEMBER, Cause.CLUSTER_ID)
 
     # losses.py
-    OFFLINE_AFTER_EXIT = (Cause.DEAD,)
     BLACKOUT_ONE_WAY = (Cause.ONE_WAY_LOSS,)
-    BLACKOUT_BOTH_WAYS = (Cause.UNREACHABLE,)
-    BLACKOUT_WITH_DIALS = (Cause.UNREACHABLE, Cause.REFUSED)
-    NOTHING_LEAVES = (Cause.UNREACHABLE, Cause.ONE_WAY_LOSS, Cause.REFUSED)
-    PEER_UNHEARD = (Cause.UNREACHABLE, Cause.ONE_WAY_LOSS, Cause.REFUSED)
-    MOST_PEERS_UNHEARD = (Cause.UNREACHABLE, Cause.ONE_WAY_LOSS, Cause.REFUSED)
+    BLACKOUT = (Cause.UNREACHABLE, Cause.REFUSED)
     LOSS_ONE_WAY = (Cause.ONE_WAY_LOSS,)
-    LOSS_BOTH_WAYS = (Cause.PACKET_LOSS,)
+    LOSS = (Cause.PACKET_LOSS,)
+    LOSS_OR_REORDERING = (Cause.PACKET_LOSS, Cause.SLOW_LINK)
 
     # black_holes.py
     LARGE_GAPS = (Cause.MTU,)
@@ -93,8 +101,6 @@ class Sign(Enum):
 
     # latency.py
     SLOW_ONE_WAY = (Cause.SLOW_LINK,)
-    SLOW_BOTH_WAYS = (Cause.SLOW_LINK,)
-    SLOW_ONE_WAY_BY_CLOCKS = (Cause.SLOW_LINK,)
     SLOW_ROUND_TRIP = (Cause.SLOW_LINK,)
     STEADY_DISTANCE = ()
 
@@ -133,3 +139,18 @@ class Sign(Enum):
     ONLY_HEARTBEATS = (Cause.NO_ENTRIES,)
     NO_MESSAGES = (Cause.BEHIND,)
     LACKS_ENTRIES = (Cause.BEHIND,)
+
+
+SILENCES = {
+    Sign.SILENCE_AFTER_EXIT: "it closed its connections",
+    Sign.REFUSES_AFTER_EXIT: "it closed its connections, and its port refused new ones",
+    Sign.REFUSES_WITHOUT_EXIT: "it closed no connection, and its port refused new ones",
+    Sign.REFUSES_IN_SILENCE: "its port refused connections",
+    Sign.SILENCE: "its kernel acknowledged data",
+    Sign.NO_ROUTE: "ICMP reported no route to it",
+    Sign.NOTHING_LEAVES: "it acknowledged nothing, and closed no connection",
+    Sign.PEER_UNHEARD: "it acknowledged nothing, and closed no connection",
+    Sign.NO_PACKETS: "it closed no connection",
+    Sign.UNHEARD: "it closed no connection",
+}
+"""The signs of a member that wrote nothing, and what its host did meanwhile."""

@@ -42,12 +42,13 @@ class Symptom:
     port: int = 0
     stated: str = ""  # what a server, a rule or the user stated, such as an error or the kind of a message
     action: str = ""  # of a rule
+    known_causes: tuple[Cause, ...] = ()  # by a run's records, if these differ from the sign's
 
     @property
     def causes(self) -> tuple[Cause, ...]:
         """Those of its sign. The disk of a leader is a cause of its own."""
         disk = Cause.SLOW_LEADER_DISK if self.waits and self.waits.has_led else Cause.SLOW_DISK
-        return tuple(disk if each is Cause.SLOW_DISK else each for each in self.sign.causes)
+        return self.known_causes or tuple(disk if each is Cause.SLOW_DISK else each for each in self.sign.causes)
 
     @property
     def is_logged(self) -> bool:

@@ -12,7 +12,7 @@ import numpy as np
 from raftmon.driver.analysis.health.columns.series import Column, Delays, Series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import Link
-from raftmon.driver.analysis.health.visibility.timing import PROMPT_S
+from raftmon.driver.analysis.health.visibility.timing import PROMPT_S, RETRY_S
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.mechanisms import Mechanism
@@ -68,4 +68,5 @@ def measure_packet_holds(sent: Segments) -> Delays:
     # A copy may arrive first, and a queue may be released early. A dropped acknowledgement is soon replaced.
     has_data = sent.is_new | sent.is_repeat
     limit_s = np.where(has_data, np.minimum(sent.acked_s, sent.closed_s) - sent.time_s, 0)
+    limit_s[np.isinf(limit_s)] = RETRY_S  # its sender has given up, as on a dial
     return Delays(sent.time_s, sent.packet, np.minimum(sent.held_s, np.fmax(limit_s, PROMPT_S)))

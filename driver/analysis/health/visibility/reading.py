@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import itertools
 import sqlite3
+from dataclasses import replace
 
 from raftmon.driver.analysis.account.bursts import IS_RAFT_GROUP
 from raftmon.driver.analysis.account.reading import recall_raft
 from raftmon.driver.analysis.health.columns.headers import HeaderReader
-from raftmon.driver.analysis.health.columns.replication import read_replications
+from raftmon.driver.analysis.health.columns.replication import Replication, read_replications
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.members.names import KnownNames
 from raftmon.driver.analysis.health.members.network import PeerNetwork, read_network, split_into_clusters
-from raftmon.driver.analysis.health.members.roster import ETCD_PEER_PORT
+from raftmon.driver.analysis.health.members.roster import ETCD_PEER_PORT, UNKNOWN_PEER
 from raftmon.driver.analysis.health.visibility.run import read_run
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.storage.recording import Recording
@@ -45,6 +46,7 @@ def read_clusters(recording: Recording) -> list[PeerTraffic]:
 
     groups, leaderless_s = _list_groups(recording, period)
     replications = read_replications(database, groups[0], recording.zero_ns, period)
+    replications = [_name_by_link(network, each) for each in replications]
     pairs = [*network.links, *((each.leader, each.follower) for each in replications)]
     everyone = {member for pair in pairs for member in pair}
     clusters = [everyone]
@@ -84,6 +86,19 @@ def _list_groups(recording: Recording, period: Interval) -> tuple[list[str], flo
     if len(groups) > 1 and (raft := recall_raft(recording).find_leaderless_group(*period_ns)):
         return sorted(groups, key=lambda name: name != raft.group), raft.measure_vacancy_ns(*period_ns) / 1e9
     return groups, 0.0
+
+
+def _name_by_link(network: PeerNetwork, replication: Replication) -> Replication:
+    """Name a follower after the link of its requests if it sent no message, so that only its ID is known."""
+    if not replication.responses and not any(replication.follower in link for link in network.links):
+        for (source, target), sent in network.links.items():
+            if (
+                source == replication.leader
+                and target != UNKNOWN_PEER
+                and replication.requests.first_packet in sent.packet
+            ):
+                return replace(replication, follower=target)
+    return replication
 
 
 def _find_period(recording: Recording, network: PeerNetwork) -> Interval | None:

@@ -29,6 +29,7 @@ from raftmon.driver.analysis.health.columns.series import (
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.network import PeerNetwork
 from raftmon.driver.analysis.health.members.roster import Link
+from raftmon.driver.analysis.health.visibility.timing import MOMENT_S
 from raftmon.monitor.packets.view import SYN
 
 EARLIEST_REPLY = 0.9
@@ -47,8 +48,8 @@ _POST_BYTES = 300  # at least, with its header. A probe is shorter
 _MIN_POSTS = 10
 _WINDOW_S = 5.0  # in which one of two members is taken to be the leader
 _MIN_BEATS = 4
+_TIMEOUT_BEATS = 5  # etcd refuses a shorter election timeout
 _JITTER = 0.08  # of the heartbeat interval
-_SILENT_BEATS = 5  # a leader sends more often, and a candidate less
 
 
 @dataclass(frozen=True)
@@ -100,25 +101,45 @@ def read_rhythm(replication: Replication) -> Rhythm:
 def infer_rhythms(network: PeerNetwork) -> list[Rhythm]:
     """Return the rhythms that the packets of etcd's streams show."""
     talks = {link: _select_talk(network, link) for link in network.links if network.roster.unpaired.isdisjoint(link)}
+    leaderships = [each for link in talks if link < link[::-1] for each in _find_leaderships(network, talks, link)]
+    intervals_s = (measure_interval_s(_select_beats(talks[link].during(period))) for link, period in leaderships)
+    interval_s = min(filter(None, intervals_s), default=None)
+
     rhythms = []
-    for link in (link for link in talks if link < link[::-1]):
-        for (leader, follower), period in _find_leaderships(network, talks, link):
-            led = _trim_campaigns(talks[leader, follower].during(period), period, network.links[link].period.start_s)
-            requests = talks[leader, follower].during(led)
-            replies = talks[follower, leader].during(led)
-            if requests.count_ticks() >= _MIN_BEATS:
-                appends = requests[requests.is_append]
-                rhythm = Rhythm(
-                    leader,
-                    follower,
-                    requests=requests,
-                    beats=_select_beats(requests),
-                    entries=appends[appends.size >= _ENTRY_BYTES],
-                    replies=replies,
-                    possible_entries=appends[appends.size >= _SMALL_ENTRY_BYTES],
-                )
-                rhythms.append(rhythm)
+    for (leader, follower), period in leaderships:
+        requests = _trim_campaigns(
+            talks[leader, follower].during(period), interval_s, network.links[leader, follower].period.start_s
+        )
+        replies = talks[follower, leader].during(period)
+        is_answered = requests.is_append.any() or len(replies) <= 2 * len(requests)  # a follower speaks when asked
+        if requests.count_ticks() >= _MIN_BEATS and is_answered:
+            appends = requests[requests.is_append]
+            rhythm = Rhythm(
+                leader,
+                follower,
+                requests=requests,
+                beats=_select_beats(requests),
+                entries=appends[appends.size >= _ENTRY_BYTES],
+                replies=replies.during(Interval(requests.period.start_s, period.end_s)),
+                possible_entries=appends[appends.size >= _SMALL_ENTRY_BYTES],
+            )
+            rhythms.append(rhythm)
     return rhythms
+
+
+def _trim_campaigns(requests: _Talk, interval_s: float | None, first_packet_s: float) -> _Talk:
+    """Return the messages from the first sign of a leader to the last. A candidate's are regular too, but rarer.
+
+    Only at the link's first packet can a lone message be the last heartbeat before a stall.
+    """
+    if interval_s is None:
+        return requests
+    runs = list(requests.split(_TIMEOUT_BEATS * interval_s))
+    led = [run.period for run in runs if run.is_append.any() or run.count_ticks(interval_s / 2) >= _MIN_BEATS]
+    if not led:
+        return requests[:0]
+    has_begun_earlier = requests.period.start_s - first_packet_s < _TIMEOUT_BEATS * interval_s
+    return requests.during(led[-1].join(runs[0].period if has_begun_earlier else led[0]))
 
 
 def select_streams(network: PeerNetwork, link: Link) -> Iterator[Segments]:
@@ -152,7 +173,8 @@ def select_appends(network: PeerNetwork, link: Link) -> Iterator[tuple[Segments,
 def _select_talk(network: PeerNetwork, link: Link) -> _Talk:
     parts = [_Talk(np.empty(0), np.empty(0, int), np.empty(0, int), np.empty(0, bool))]
     for stream in select_streams(network, link):
-        is_append = np.full(len(stream), stream.size.min() in _SMALLEST_APPEND_BYTES)
+        usual = stream[stream.time_s < stream.closed_s - MOMENT_S] or stream  # its last packets are the smallest
+        is_append = np.full(len(stream), usual.size.min() in _SMALLEST_APPEND_BYTES)
         talk = _Talk(stream.time_s, stream.packet, stream.size, is_append)
         parts.append(talk[~_is_keepalive(talk)])
 
@@ -216,21 +238,6 @@ def _choose_leader(network: PeerNetwork, talks: dict[Link, _Talk], link: Link, w
         return quantile(talk[each[::-1]].find_next_s(arrived_s) - arrived_s, LOWER_QUARTILE)
 
     return min(talk, key=measure_reaction_s)
-
-
-def _trim_campaigns(requests: _Talk, period: Interval, first_packet_s: float) -> Interval:
-    """Return a period of leadership without the lone messages at its start, which were about votes.
-
-    The period consists of whole windows, so it may begin seconds before the election. Only at the link's first packet
-    can a lone message be the last heartbeat before a stall.
-    """
-    interval_s = measure_interval_s(_select_beats(requests)) if requests else None
-    if interval_s is None or requests.period.start_s - first_packet_s < _SILENT_BEATS * interval_s:
-        return period
-    for run in requests.split(_SILENT_BEATS * interval_s):
-        if run.period.length_s >= interval_s / 2 or run.is_append.any():
-            return Interval(max(period.start_s, run.period.start_s - interval_s), period.end_s)
-    return period
 
 
 def _select_beats(requests: _Talk) -> Series:

@@ -4,25 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
 from raftmon.driver.analysis.account.reading import list_freezes
 from raftmon.driver.analysis.results.outages import recall_incidents
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.recording import Recording
-from raftmon.monitor.bottleneck import BottleneckWords, describe_bottleneck
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.util.run_log import RunLog
-
-
-class Overload(NamedTuple):
-    """The time in which the monitor limited the cluster."""
-
-    start_ns: int
-    stop_ns: int
-    longest_wait_s: float
-    words: BottleneckWords
 
 
 @dataclass(frozen=True)
@@ -35,7 +24,7 @@ class RunRecords:
     is_own_cluster: bool = False  # raftmon started the nodes, so they share this machine
     disturbances: Sequence[str] = ()  # as the verdict states them
     monitor_delay_s: float = 0.0  # the longest; 0 if it was not measured
-    overload: Overload | None = None
+    counters: Counters = field(default_factory=Counters)
     freezes: Sequence[tuple[int, int]] = ()  # see ``list_freezes``
 
 
@@ -57,18 +46,6 @@ def read_run(recording: Recording) -> RunRecords:
         is_own_cluster=bool(results.settings.system) and not recording.is_attached,
         disturbances=results.disturbed,
         monitor_delay_s=max(stall_s, packet_s, wait_s),
-        overload=_read_overload(counters),
+        counters=counters,
         freezes=list_freezes(log, counters),
-    )
-
-
-def _read_overload(counters: Counters) -> Overload | None:
-    bottleneck = counters.bottleneck
-    if bottleneck is None:
-        return None
-    return Overload(
-        start_ns=bottleneck.first_ns,
-        stop_ns=bottleneck.last_ns,
-        longest_wait_s=bottleneck.wait_ms.max / 1e3,
-        words=describe_bottleneck(bottleneck, counters.rule_owners),
     )

@@ -30,14 +30,14 @@ from raftmon.driver.analysis.health.visibility.run import RunRecords
 from raftmon.driver.analysis.health.visibility.sight import Sight, find_capture_gaps
 from raftmon.driver.analysis.health.visibility.timing import (
     DEFAULT_HEARTBEAT_S,
-    DRAIN_S,
     KEEPALIVE_S,
     MOMENT_S,
     PROMPT_S,
+    RETRY_S,
     STALL_S,
 )
 from raftmon.driver.storage.recording import Recording
-from raftmon.monitor.packets.view import ACK, FIN
+from raftmon.monitor.packets.view import ACK
 from raftmon.monitor.raft.database.contents import read_member_names
 from raftmon.setup.util.events import RunStarted
 
@@ -174,6 +174,10 @@ class PeerTraffic:
         """The streams on which the source of each link writes."""
         return {link: list(list_streams(self.network, link)) for link in self.links}
 
+    def list_own_streams(self, member: str) -> list[RaftStream]:
+        """Return the streams on which a member writes."""
+        return [each for link, streams in self.streams.items() if link[0] == member for each in streams]
+
     @cached_property
     def heartbeat_s(self) -> float | None:
         """The longest heartbeat interval of a leader, or None if none keeps a regular interval."""
@@ -240,6 +244,14 @@ class PeerTraffic:
         return {
             member: merge_series(writes for link, writes in self.writes.items() if link[0] == member)
             for member in (*self.members, UNKNOWN_PEER, *self.network.roster.strangers)
+        }
+
+    @cached_property
+    def packets(self) -> dict[str, Series]:
+        """All packets of each member's host."""
+        return {
+            member: merge_series(sent for link, sent in self.links.items() if link[0] == member)
+            for member in self.signs_of_life
         }
 
     @cached_property
@@ -355,11 +367,10 @@ class PeerTraffic:
         messages = self.select_messages("MsgAppResp", "MsgVote", during=around) if terms else ()
         return any(row["target"] == leader and row["term"] > max(terms) for row in messages)
 
-    def find_exit(self, link: Link, period: Interval) -> Segments:
-        """Return the FINs with which a link's source fell silent. A kernel sends them for a process that ends."""
-        life = self.signs_of_life[link[0]].during(period)
-        sent = self.links[link].during(Interval(life.period.end_s - DRAIN_S, period.end_s) if life else period)
-        return sent[sent.has(FIN) & sent.is_new]
+    def coincide(self, one: Interval, other: Interval) -> bool:
+        """Whether two troubles began together and ended together, as far as keepalives and redials can show."""
+        both_last = (one.end_s >= self.period.end_s) == (other.end_s >= self.period.end_s)
+        return both_last and abs(one.start_s - other.start_s) < KEEPALIVE_S and abs(one.end_s - other.end_s) < RETRY_S
 
     def measure_network_s(self, link: Link, period: Interval, share: float = LOWER_QUARTILE) -> float:
         """Return a quantile of a link's ``round_trips``. The upper quantiles include TCP's delayed acknowledgements."""
@@ -398,8 +409,8 @@ class PeerTraffic:
             if target == member and source != other
         )
 
-    def measure_lag(self, member: str, time_s: float) -> int:
-        """Return how many committed entries a member lacked. 0 if that is not visible, or they were under way."""
+    def count_unacknowledged(self, member: str, time_s: float) -> int:
+        """Count the committed entries that a member had not acknowledged, though it may have them. 0 if not visible."""
         leaders = self.find_leaders(Interval(time_s - STALL_S, time_s))
         if member not in self.matches or self.capture_point not in (None, member, *leaders):
             return 0

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import replace
 
 import numpy as np
 
 from raftmon.driver.analysis.health.explanation.condition import Assessment
-from raftmon.driver.analysis.health.explanation.repeats import find_repeats
-from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.record import ClusterHealth, Diagnosis, InferredLeadership
 from raftmon.driver.analysis.health.visibility.sight import Sight
 from raftmon.driver.analysis.health.visibility.timing import RETRY_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
+from raftmon.driver.analysis.health.words.facts import write_facts
 from raftmon.driver.analysis.health.words.fields import collect_fields
 from raftmon.driver.analysis.health.words.findings import describe_symptom, write_finding, write_remarks
 from raftmon.driver.analysis.health.words.headline import write_headline
@@ -33,29 +32,34 @@ def write_diagnosis(clusters: list[Assessment]) -> Diagnosis:
     worst, *others = clusters
     traffic = worst.traffic
 
-    repeats = {trouble: incident for each in clusters for trouble, incident in find_repeats(each).items()}
     findings = [
-        write_finding(each.traffic, trouble, repeats_fault=trouble in repeats)
+        write_finding(each.traffic, trouble, repeats_fault=trouble in each.repeats)
         for each in clusters
         for trouble in each.troubles
     ]
 
-    headline = write_headline(worst, repeats)
+    headline = write_headline(worst)
     if others:
         headline += f" The capture has {len(clusters)} clusters, and this one is {enumerated(worst.members)}."
-    notes = [f"another cluster is {enumerated(each.members)}: {write_headline(each, repeats)}" for each in others]
+    notes = [f"another cluster is {enumerated(each.members)}: {write_headline(each)}" for each in others]
     notes += [note for each in clusters for note in _list_notes(each)]
     return Diagnosis(
         findings=findings,
-        incidents=[incident for each in clusters for incident in _add_remarks(each, repeats)],
+        incidents=[incident for each in clusters for incident in _add_remarks(each)],
         examined=_describe_examined(clusters),
         unseen=list(dict.fromkeys(limit for each in clusters for limit in _list_unseen(each.traffic))),
         zero_ns=traffic.zero_ns,
         condition=worst.condition,
         headline=headline,
-        brief_headline=write_headline(worst, repeats, is_brief=True) if traffic.run.is_own_cluster else "",
+        brief_headline=write_headline(worst, is_brief=True) if traffic.run.is_own_cluster else "",
         notes=list(dict.fromkeys(notes)),
         members=[member for each in clusters for member in each.members],
+        facts=[
+            facts
+            for each in clusters
+            if not traffic.recording.has_folder
+            for facts in write_facts(each.traffic, each.members, each.symptoms)
+        ],
         leader=traffic.last_leader and traffic.network.roster.names.shorten(traffic.last_leader),
         heartbeat_s=traffic.heartbeat_s and float(f"{traffic.heartbeat_s:.2g}"),
         clusters=[each.members for each in clusters],
@@ -63,9 +67,9 @@ def write_diagnosis(clusters: list[Assessment]) -> Diagnosis:
     )
 
 
-def _add_remarks(assessment: Assessment, repeats: Mapping[Trouble, Incident | None]) -> Iterator[Incident]:
+def _add_remarks(assessment: Assessment) -> Iterator[Incident]:
     for incident in assessment.incidents:
-        own = [each for each in assessment.troubles if repeats.get(each) is incident]
+        own = [each for each in assessment.troubles if assessment.repeats.get(each) is incident]
         yield replace(incident, remarks=write_remarks(assessment.traffic, own))
 
 

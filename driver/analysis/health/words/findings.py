@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
 from raftmon.driver.analysis.health.columns.series import Interval
-from raftmon.driver.analysis.health.explanation.condition import find_course
+from raftmon.driver.analysis.health.explanation.course import find_course
 from raftmon.driver.analysis.health.explanation.repeats import find_crash, find_extent
 from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse, TroubleOrigin
 from raftmon.driver.analysis.health.record import HealthFinding
@@ -21,6 +22,7 @@ from raftmon.driver.analysis.health.words.wordings import WORDINGS
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import enumerate_nodes, enumerated
 from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.monitor.bottleneck import describe_bottleneck
 from raftmon.setup.util.mechanisms import Mechanism
 
 _MOST_QUOTED_CHARS = 240  # the rules of a directed test take more. The timeline has their texts
@@ -61,22 +63,23 @@ def write_finding(traffic: PeerTraffic, trouble: Trouble, *, repeats_fault: bool
         ongoing=ongoing,
         injected=quote_injections(trouble.injections) or None,
         members=tuple(map(shorten, trouble.members)),
+        peers=tuple(map(shorten, trouble.peers)),
         time_of_day=format_time_of_day(traffic, period),
         repeats_fault=repeats_fault,
     )
 
 
 def write_remarks(traffic: PeerTraffic, repeats: Sequence[Trouble]) -> tuple[str, ...]:
-    """Return what some troubles add to their incident: how the faults led to them, and how far members fell behind."""
+    """Return what some troubles add to their incident: how the faults led to them, and the unacknowledged entries."""
     remarks = []
     lags: dict[str, int] = {}
     for trouble in repeats:
         if not (_is_evident(trouble) or trouble.is_logged):
             remarks.append(_describe_cause(traffic, trouble, collect_fields(traffic, trouble.symptom, trouble.member)))
-        if lag := _measure_lag(traffic, trouble, find_extent(traffic, trouble)):
+        if lag := _count_unacknowledged(traffic, trouble, find_extent(traffic, trouble)):
             lags[trouble.member] = max(lag, lags.get(trouble.member, 0))
     shorten = traffic.network.roster.names.shorten
-    remarks += [f"{shorten(member)} fell {_count_entries(lag)} behind." for member, lag in lags.items()]
+    remarks += [f"{shorten(member)} {_describe_unacknowledged(lag)}." for member, lag in lags.items()]
     return tuple(dict.fromkeys(remarks))
 
 
@@ -108,7 +111,7 @@ def _describe_effect(traffic: PeerTraffic, trouble: Trouble, fields: Mapping[str
     says_more = trouble.cause in _SAY_MORE or trouble.cause.traits.role in (CauseRole.OPERATION, CauseRole.EFFECT)
     if trouble.ignored_leader and traffic.replications and len(trouble.members) == 1 and not says_more:
         return f"answered no heartbeat of {shorten(trouble.ignored_leader)}"
-    if trouble.cause is Cause.UNREACHABLE and trouble.peers:
+    if trouble.cause in (Cause.UNREACHABLE, Cause.REFUSED) and trouble.peers:
         return trouble.cause.traits.symptom.format(peer=enumerated(list(map(shorten, trouble.peers))))
     return trouble.cause.traits.symptom.format_map(fields)
 
@@ -120,17 +123,17 @@ def _describe_extent(traffic: PeerTraffic, trouble: Trouble, period: Interval, *
         length_s = round(period.end_s, 1) - round(period.start_s, 1)  # agrees with the printed ends
         when = f"{format_period(traffic, period)} ({qualify(f'{length_s:.1f} s', at_least=ongoing)})"
 
-    if lag := _measure_lag(traffic, trouble, period):
-        return f"{when}, and {'is' if ongoing else 'fell'} {_count_entries(lag)} behind"
+    if count := _count_unacknowledged(traffic, trouble, period):
+        return f"{when}, and {_describe_unacknowledged(count)}"
     return when
 
 
-def _measure_lag(traffic: PeerTraffic, trouble: Trouble, period: Interval) -> int:
-    return traffic.measure_lag(trouble.member, period.end_s) if len(trouble.members) == 1 else 0
+def _count_unacknowledged(traffic: PeerTraffic, trouble: Trouble, period: Interval) -> int:
+    return traffic.count_unacknowledged(trouble.member, period.end_s) if len(trouble.members) == 1 else 0
 
 
-def _count_entries(count: int) -> str:
-    return f"{count:,} {'entry' if count == 1 else 'entries'}"
+def _describe_unacknowledged(count: int) -> str:
+    return f"left {count:,} {'entry' if count == 1 else 'entries'} unacknowledged"
 
 
 def _is_evident(trouble: Trouble) -> bool:
@@ -147,8 +150,10 @@ def _describe_cause(traffic: PeerTraffic, trouble: Trouble, fields: Mapping[str,
         doubt = ", or else their CPUs" if len(trouble.causes) > 1 else ""
         return f"the {parts} of {whose} members are slow{doubt}. For example, {fact}."
 
-    is_guess = len(symptom.causes) > 1 or trouble.cause.traits.role is CauseRole.UNKNOWN
-    if trouble.cause not in symptom.causes or (is_guess and (trouble.injections or trouble.is_logged)):
+    is_guess = len(symptom.sign.causes) > 1 or trouble.cause.traits.role is CauseRole.UNKNOWN
+    if trouble.cause not in replace(symptom, known_causes=()).causes or (
+        is_guess and (trouble.injections or trouble.is_logged)
+    ):
         return f"{fact}."
 
     text = describe_symptom(symptom, fields)
@@ -181,8 +186,9 @@ def _explain(traffic: PeerTraffic, trouble: Trouble, fields: Mapping[str, object
         if inside := [fault for fault in meanwhile if fault.may_act(trouble.members, _INSIDE_NODES)]:
             return cause, f"Repeat the run without what was in force there: {quote_injections(inside, 0)}."
         return cause, f"No fault of this run explains it. {advice.LESS_LOAD}"
-    if trouble.cause is Cause.SLOW_MONITOR and run.overload:
-        return f"{run.overload.words.sentence}. As a result, {cause}", f"To avoid that, {run.overload.words.advice}."
+    if trouble.cause is Cause.SLOW_MONITOR and run.counters.bottleneck:
+        words = describe_bottleneck(run.counters.bottleneck, run.counters.rule_owners)
+        return f"{words.sentence}. As a result, {cause}", f"To avoid that, {words.advice}."
     if trouble.origin is TroubleOrigin.MONITOR and run.is_own_cluster:
         why = "; ".join(run.disturbances) or "no rule on this link explains it"
         if run.monitor_delay_s and not run.disturbances:

@@ -1,12 +1,13 @@
-"""Writes the first line: the condition, who is in trouble, whether that is over, and who leads."""
+"""Writes the headline: the condition, who is in trouble, whether that is over, and who leads."""
 
 from __future__ import annotations
 
 import itertools
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.health.explanation.condition import Assessment, HealthDoubt, LostQuorum, find_course
+from raftmon.driver.analysis.health.explanation.condition import Assessment, LostQuorum
+from raftmon.driver.analysis.health.explanation.course import find_course
 from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse
 from raftmon.driver.analysis.health.record import NO_PROBLEM, WITHOUT_PACKETS
 from raftmon.driver.analysis.health.visibility.sight import Sight
@@ -15,45 +16,34 @@ from raftmon.driver.analysis.health.words.quantities import format_delay, format
 from raftmon.driver.quantities import enumerate_nodes, enumerated
 from raftmon.setup.util.grouping import group_pairs
 
-_MOST_NAMED = 3
+_MOST_INJECTIONS = 3
 _OVER = "It is over."
 _TLS_HIDES = "TLS hides lag, wrong clocks and most alarms"
-_OF_A_PATH = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cause.ONE_WAY_LOSS, Cause.MTU)
-_DOUBTS = {
-    HealthDoubt.ONE_DIRECTION: "the capture has only one direction",
-    HealthDoubt.UNPAIRED: "members dial from other addresses than those on which they listen, so their traffic cannot "
-    "be paired. Give each member both addresses, as in --node NAME=ADDRESS,ADDRESS",
-    HealthDoubt.NO_LEADER: "no heartbeat or append is recognized at the end, so there is no evidence of a leader",
-    HealthDoubt.SHORT: "the capture lasts only {length_s:.1f} s",
-    HealthDoubt.TWO_MEMBERS: "only {members} are seen. A host that has been off for a while gets no packets: name all "
-    "members with --node, and capture ICMP too",
-    HealthDoubt.NO_PACKETS: "the packets are missing, so failing connections cannot be seen",
-}
 
 
-def write_headline(assessment: Assessment, repeats: Collection[Trouble], *, is_brief: bool = False) -> str:
-    """Return the first line for one cluster. Of the ``repeats``, it names only the faults.
+def write_headline(assessment: Assessment, *, is_brief: bool = False) -> str:
+    """Return the headline for one cluster. Of the troubles that repeat a fault, it names only the fault.
 
     If it ``is_brief``, it leaves out what one expects of a run: that the trouble is over, and that a node leads.
     """
-    traffic = assessment.traffic
+    traffic, repeats = assessment.traffic, assessment.repeats
+    troubles = [each for each in _drop_effects(assessment.troubles) if each not in repeats]
     injected = _name_injections(assessment)
     cause = f", after {injected}" if injected else ""
     if lost := assessment.lost_quorum:
-        named = _list_troubles(traffic, [each for each in lost.troubles or assessment.troubles if each not in repeats])
+        named = _list_troubles(traffic, troubles)
         state = f"no quorum: {_describe_lost_quorum(assessment, lost)}{named and ': '}{named}{cause}"
-    elif named := _list_troubles(traffic, [each for each in assessment.troubles if each not in repeats]):
+    elif named := _list_troubles(traffic, troubles):
         state = f"degraded: {named}{cause}"
+    elif assessment.troubles and assessment.is_unharmed:
+        return f"{NO_PROBLEM}: the clients were served throughout, although {injected}."
     elif assessment.troubles:
         state = f"degraded: {injected}"
     elif assessment.incidents:
         state = f"degraded: clients had outages{cause or ', and there is no finding about a member'}"
         return f"{state}. {_describe_leaderless_group(traffic)}".rstrip()
     elif assessment.doubt:
-        doubt = _DOUBTS[assessment.doubt].format(
-            length_s=traffic.period.length_s, members=enumerated(assessment.members)
-        )
-        return f"condition not known: {doubt}."
+        return f"condition not known: {assessment.doubt}."
     else:
         return _describe_health(traffic)
 
@@ -71,12 +61,23 @@ def write_headline(assessment: Assessment, repeats: Collection[Trouble], *, is_b
     return " ".join(filter(None, sentences))
 
 
+def _drop_effects(troubles: list[Trouble]) -> list[Trouble]:
+    """Leave out the elections and the lack of a leader that have a cause at that time. Their members are healthy."""
+    roots = [each for each in troubles if each.cause.traits.is_root and each.cause.traits.explains]
+    return [
+        trouble
+        for trouble in troubles
+        if trouble.cause not in (Cause.ELECTIONS, Cause.NO_LEADER)
+        or all(root.period.overlap_s(trouble.period) < trouble.period.length_s / 3 for root in roots)
+    ]
+
+
 def _name_members(traffic: PeerTraffic, members: Iterable[str]) -> str:
     return enumerate_nodes(set(map(traffic.network.roster.names.shorten, members)))
 
 
 def _join_first(parts: list[str]) -> str:
-    return enumerated(parts if len(parts) <= _MOST_NAMED else [*parts[:_MOST_NAMED], "more"])
+    return enumerated(parts if len(parts) <= _MOST_INJECTIONS else [*parts[:_MOST_INJECTIONS], "more"])
 
 
 def _name_injections(assessment: Assessment) -> str:
@@ -95,7 +96,7 @@ def _list_troubles(traffic: PeerTraffic, troubles: list[Trouble]) -> str:
 
     parts = []
     for label, alike in by_label.items():
-        subjects = {subject for each in alike for subject in _list_subjects(traffic, each)}
+        subjects = {subject for each in alike for subject in each.list_places(traffic)}
         periods = sorted(each.period for each in alike)
         is_in_turn = (
             len(subjects) > 1
@@ -103,33 +104,27 @@ def _list_troubles(traffic: PeerTraffic, troubles: list[Trouble]) -> str:
             and all(one.end_s < other.start_s for one, other in itertools.pairwise(periods))
         )
         parts.append(f"{_name_members(traffic, subjects)} ({label}{', one after the other' if is_in_turn else ''})")
-    return _join_first(parts)
+    return enumerated(parts)
 
 
 def _choose_label(traffic: PeerTraffic, trouble: Trouble) -> str:
     if trouble.episodes > 1:
         return "keeps restarting"
     labels = [cause.traits.label for cause in trouble.causes]
-    if trouble.cause is Cause.DEAD and find_course(traffic, trouble) is TroubleCourse.OVER:
+    if trouble.cause is Cause.DEAD and not trouble.has_left and find_course(traffic, trouble) is TroubleCourse.OVER:
         labels[0] = "restarted"
     return labels[0] if trouble.injections else " or ".join(labels)  # what raftmon did needs no guess
 
 
-def _list_subjects(traffic: PeerTraffic, trouble: Trouble) -> tuple[str, ...]:
-    """Return the members, or the link if the capture lacks the other links of its far end, which may be as bad."""
-    if trouble.cause in _OF_A_PATH and trouble.member == traffic.capture_point and len(trouble.peers) == 1:
-        return (f"the link between {_name_members(traffic, (trouble.member, *trouble.peers))}",)
-    return trouble.members
-
-
 def _describe_course(assessment: Assessment) -> str:
-    traffic, troubles = assessment.traffic, assessment.troubles
+    traffic, troubles = assessment.traffic, _drop_effects(assessment.troubles)
     courses = {trouble: find_course(traffic, trouble) for trouble in troubles}
     ongoing = [trouble for trouble in troubles if courses[trouble] is TroubleCourse.ONGOING]
     if len(ongoing) == len(troubles):
         return "It lasts to the end."
     if ongoing:
-        return f"It lasts to the end for {_name_members(traffic, (name for each in ongoing for name in each.members))}."
+        places = {place for each in ongoing for place in each.list_places(traffic)}
+        return f"It lasts to the end for {enumerate_nodes(places)}."
     own = [(each.member, each.cause) for each in troubles if not each.injections]
     if TroubleCourse.UNCERTAIN in courses.values() or len(set(own)) < len(own):
         return "It may not be over."

@@ -37,9 +37,6 @@ _TRANSFER = "the leadership transfer from {peer} to {member} failed"
 _BLACK_HOLE = "large packets from {source} to {target} vanish (an MTU black hole)"
 _SNAPSHOT = "the snapshot that {source} sends to {member} does not complete"
 _CLOCK = Wording(fact="its responses to probes state the time ({seen})", check=advice.CLOCK)
-_BLACKOUT = Wording(
-    claim="packets between {source} and {target} are lost in both directions", fact=_RETRANSMISSIONS, check=advice.ROUTE
-)
 
 WORDINGS = {
     Sign.LOGGED_DOWNTIME: Wording(fact="{member} had no process", check=advice.DEAD),
@@ -85,13 +82,21 @@ WORDINGS = {
         check="Check that the host of {target} is up. Run `ip route get {target_host}` and `ip neighbour show "
         "{target_host}` on {source}.",
     ),
-    Sign.NO_ROUTE_TO_ANY_PEER: Wording(
-        claim="{source} is cut off, for it loses all its peers at once", fact=_ICMP, check=advice.OWN_LINK
-    ),
     Sign.NO_PACKETS: Wording(
-        claim="the network of {member} is down, or its whole host stands still",
-        fact="no packet reaches or leaves {member} before packet {packet}, although its peers keep sending",
+        fact="the capture has no packet of {member} in that time",
+        remark="It may be cut off, or it and the capturing member may stand still.",
         check=advice.OWN_LINK,
+    ),
+    Sign.UNHEARD: Wording(
+        fact="no packet of {target} reaches {source}, which keeps running",
+        check=advice.ROUTE,
+    ),
+    Sign.REMOVED: Wording(fact="{member} was removed"),
+    Sign.NO_LONGER_DIALLED: Wording(fact="the peers of {member} cease to dial it, as after its removal"),
+    Sign.LEADER_REMOVED: Wording(
+        effect="left the cluster without a leader",
+        fact="{member} led until it was removed",
+        check="If a leader hands over before its removal, the others need not wait for their election timeout.",
     ),
     Sign.STATES_OTHER_ADDRESS: Wording(
         claim="{member} has moved",
@@ -134,10 +139,14 @@ WORDINGS = {
     Sign.REFUSES_AFTER_EXIT: Wording(
         claim="{member} closed its connections (packet {proof}) and went down", fact=_REFUSAL, check=advice.DEAD
     ),
+    Sign.SHUTS_DOWN: Wording(
+        claim="{member} closed its port, and then its connections (packet {proof})", fact=_REFUSAL, check=advice.DEAD
+    ),
     Sign.REFUSES_WITHOUT_EXIT: Wording(
-        fact="port {port} of {target} refuses every connection from {source} ({seen})",
-        remark="{target} did not close its connections, so a firewall is likelier than a dead process.",
-        check=advice.FIREWALL,
+        fact=_REFUSAL,
+        remark="{member} did not close its connections, so a firewall is likelier than a dead process.",
+        check="Check whether the server listens on {member} (`ss -ltn`), and the firewalls (`iptables -S`, `nft list "
+        "ruleset`) of {member} and {peer}.",
     ),
     Sign.REFUSES_IN_SILENCE: Wording(
         claim="{member} sends nothing, so it is down, or a firewall rejects its traffic in both directions",
@@ -154,7 +163,7 @@ WORDINGS = {
         claim="unknown", fact="connections from {source} to {target} fail ({seen})", check=advice.LOGS
     ),
     Sign.RESETS: Wording(
-        fact="open connections between {source} and {target} are reset ({seen}), although both members keep running",
+        fact="open connections between {source} and {target} are reset ({seen})",
         check='Search the logs of both for "connection reset by peer". Check firewalls, NAT and proxies between '
         "them, and their limits on connections.",
     ),
@@ -250,16 +259,14 @@ WORDINGS = {
         fact="{peer} answers the requests of {member} and closes the connection ({seen}), and never dials {member}",
         check=advice.MEMBER_LISTS,
     ),
-    Sign.OFFLINE_AFTER_EXIT: Wording(
-        fact="{member} closed its connections (packet {packet}) and went offline", check=advice.DEAD
-    ),
     Sign.BLACKOUT_ONE_WAY: Wording(
         claim="all packets from {source} to {target} are lost, and the other direction works (packet {proof})",
         fact=_RETRANSMISSIONS,
         check=advice.ROUTE,
     ),
-    Sign.BLACKOUT_BOTH_WAYS: _BLACKOUT,
-    Sign.BLACKOUT_WITH_DIALS: _BLACKOUT,
+    Sign.BLACKOUT: Wording(
+        claim="packets between {source} and {target} are lost", fact=_RETRANSMISSIONS, check=advice.ROUTE
+    ),
     Sign.NOTHING_LEAVES: Wording(
         claim="packets of {source} reach the host of {target}, but none leaves it",
         fact=_RETRANSMISSIONS,
@@ -275,18 +282,28 @@ WORDINGS = {
     ),
     Sign.MOST_PEERS_UNHEARD: Wording(
         claim="{source} is probably cut off, by the network or a firewall, unless {peers} are down at the same time",
-        fact=_RETRANSMISSIONS,
+        fact="no packet of {target} arrives",
         check="Run `ping -c 3 {target_host}` on {source} and on another host. If it fails only on {source}, check "
         "the link, the routes and the firewall of {source}.",
+    ),
+    Sign.MOST_PEERS_REFUSE: Wording(
+        claim="a firewall probably rejects the traffic of {source}, for {peers} refuse it at the same time",
+        fact="port {port} of {target} refuses every connection from {source} ({seen})",
+        check=advice.FIREWALL,
     ),
     Sign.LOSS_ONE_WAY: Wording(
         claim="about {loss} of the packets from {source} to {target} are lost",
         fact="{source} has to retransmit ({seen})",
         check=advice.LOSS,
     ),
-    Sign.LOSS_BOTH_WAYS: Wording(
-        claim="about {loss} of the packets between {source} and {target}, in both directions, are lost",
+    Sign.LOSS: Wording(
+        claim="about {loss} of the packets between {source} and {target} are lost",
         fact="{source} has to retransmit ({seen})",
+        check=advice.LOSS,
+    ),
+    Sign.LOSS_OR_REORDERING: Wording(
+        claim="packets between {source} and {target} are lost, or so late that others overtake them",
+        fact="{source} retransmits about {loss} of its packets ({seen})",
         check=advice.LOSS,
     ),
     Sign.LARGE_GAPS: Wording(
@@ -304,21 +321,8 @@ WORDINGS = {
         fact=_ROUND_TRIP,
         check=advice.LATENCY,
     ),
-    Sign.SLOW_ONE_WAY_BY_CLOCKS: Wording(
-        claim="the link from {source} to {target} is slow, and the other direction is not (if the hosts' clocks agree)",
-        fact=_ROUND_TRIP,
-        check=advice.LATENCY,
-    ),
-    Sign.SLOW_BOTH_WAYS: Wording(
-        claim="the link between {source} and {target} is slow in both directions",
-        fact=_ROUND_TRIP,
-        check=advice.LATENCY,
-    ),
     Sign.SLOW_ROUND_TRIP: Wording(
-        claim="the link between {source} and {target} is slow",
-        fact=_ROUND_TRIP,
-        remark="The recording does not show the direction.",
-        check=advice.LATENCY,
+        claim="the link between {source} and {target} is slow", fact=_ROUND_TRIP, check=advice.LATENCY
     ),
     Sign.STEADY_DISTANCE: Wording(
         fact="the round trip between {source} and {target} is a steady {delay}",
@@ -337,11 +341,13 @@ WORDINGS = {
     Sign.SILENCE: Wording(claim="the process of {member} is paused or frozen", fact=_SILENCE, check=advice.CPU),
     Sign.BRIEF_SILENCE: Wording(
         claim="the process of {member} is paused or frozen, or waits for its disk",
-        fact=_SILENCE,
+        fact="{member} sends nothing, although a message is due ({seen})",
         check=advice.DISK_AND_CPU,
     ),
     Sign.SILENCE_AFTER_EXIT: Wording(
-        claim="{member} restarted", fact="the connections of {member} closed at packet {packet}", check=advice.DEAD
+        claim="{member} went down",
+        fact="it closed its connections (packet {packet}), and then sent nothing",
+        check=advice.DEAD,
     ),
     Sign.FOLLOWER_STOPS: Wording(
         effect="did not answer its leader",
@@ -398,7 +404,7 @@ WORDINGS = {
         fact="{source} begins one large transfer after another ({seen}), and only snapshots are sent that way",
         check=advice.SNAPSHOT,
     ),
-    Sign.SNAPSHOT_FLOWS: Wording(fact="{member} is behind while {source} sends it a snapshot, which keeps flowing"),
+    Sign.SNAPSHOT_FLOWS: Wording(fact="{source} sends {member} a snapshot, which keeps flowing"),
     Sign.CAMPAIGNS: Wording(
         claim="the election timer of {member} keeps expiring",
         fact="it asks for votes ({seen})",
@@ -440,13 +446,13 @@ WORDINGS = {
     ),
     Sign.LEARNER_BEHIND: Wording(
         claim="the learner {member} does not catch up",
-        fact="it lacks committed entries, although the leader has sent to it since packet {packet}",
+        fact="it has not acknowledged committed entries, although the leader has sent to it since packet {packet}",
         check="Compare the write rate with the bandwidth and the disk of {member}.",
     ),
     Sign.ONLY_HEARTBEATS: Wording(
         claim="the leader has stopped replicating",
-        fact="{source} sends {member} only heartbeats ({seen}), although {member} answers them and lacks committed "
-        "entries",
+        fact="{source} sends {member} only heartbeats ({seen}), although {member} answers them and has not "
+        "acknowledged committed entries",
         check="Read the log of {source}: it may wait for {member} to install a snapshot, or be backing off. "
         "hashicorp/raft also has such a deadlock: https://github.com/hashicorp/raft/issues/612",
     ),
@@ -457,6 +463,8 @@ WORDINGS = {
         check=advice.LOGS,
     ),
     Sign.LACKS_ENTRIES: Wording(
-        claim="unknown", fact="{member} lacks committed entries from packet {packet} on", check=advice.LOGS
+        claim="unknown",
+        fact="{member} acknowledges committed entries late or never, from packet {packet} on",
+        check=advice.LOGS,
     ),
 }

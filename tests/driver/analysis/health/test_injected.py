@@ -1,9 +1,15 @@
 """Which of raftmon's faults and rules are given as the cause of a finding."""
 
+from dataclasses import fields
+
+import numpy as np
+
 from raftmon.driver.analysis.health.causes import Cause
+from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.explanation.attribution import select_injections
+from raftmon.driver.analysis.health.visibility.holds import measure_packet_holds
 from raftmon.driver.analysis.health.words.findings import quote_injections
-from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.driver.storage.fault_record import FaultRecord, InForce
 from raftmon.setup.util.run_log import RunLog
 from tests.support.faults import list_faults
 
@@ -49,3 +55,17 @@ def test_a_few_rules_are_quoted_once():
 def test_many_rules_are_only_named_and_hide_no_fault():
     first, *others = read_rules(3)
     assert quote_injections([first, KILL, *others], most_chars=100) == "rule r1, kill-leader, rule r2 and rule r3"
+
+
+def test_a_fault_is_no_cause_while_it_is_out_of_force():
+    halves = FaultRecord("halves", 1000 * MS, 40_000 * MS, "cut", in_force=(InForce(1000 * MS, 4000 * MS),))
+    assert select_injections([halves], {"n1"}, 3000 * MS, 9000 * MS) == [halves]
+    assert select_injections([halves], {"n1"}, 20_000 * MS, 25_000 * MS) == []
+
+
+def test_a_dropped_dial_is_not_missed_for_ever():
+    """Otherwise every later symptom on its link would lead back to the fault that dropped it."""
+    columns = {field.name: np.zeros(1, bool) for field in fields(Segments)}
+    never = {name: np.full(1, np.inf) for name in ("acked_s", "closed_s", "held_s")}
+    dial = Segments(**{**columns, **never, "time_s": np.ones(1), "is_new": np.ones(1, bool)})
+    assert measure_packet_holds(dial).span.end_s < 10

@@ -8,6 +8,7 @@ import pytest
 from raftmon.driver.analysis.health import diagnose
 from raftmon.driver.analysis.health.explanation.condition import assess
 from raftmon.driver.analysis.health.explanation.repeats import find_repeats
+from raftmon.driver.analysis.health.words.headline import write_headline
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.cli import main
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
@@ -45,7 +46,7 @@ def assess_run(path):
 
 def test_every_view_leaves_the_repeats_out_and_has_what_they_add(ask, default_run):
     for text in (ask("explain"), ask("timeline"), render_report(Recording.open(default_run))):
-        assert "n3 fell 185 entries behind." in text
+        assert "n3 left 185 entries unacknowledged." in text
         for repeat in ("answered no heartbeat", "kept starting elections", "n1 was down", "refuses connections"):
             assert repeat not in text
     assert ask("explain").startswith("degraded: raftmon injected partial-partition and kill-leader.")
@@ -78,7 +79,10 @@ def test_a_finding_stays_if_no_incident_explains_why_it_outlasts_its_fault(defau
 
     def list_shown(change):
         changed = replace(assessment, incidents=[change(each) for each in assessment.incidents])
-        return {each.cause for each in set(changed.troubles) - set(find_repeats(changed))}
+        return {
+            each.cause
+            for each in set(changed.troubles) - set(find_repeats(changed.traffic, changed.troubles, changed.incidents))
+        }
 
     def forget_backoff(incident):
         is_known = lambda phase: phase.kind is PhaseKind.FAULT  # noqa: E731
@@ -103,9 +107,23 @@ def test_a_black_hole_joins_its_incident_and_stays_without_one(tmp_path):
     heading, evidence, lag = str(diagnosis.incidents[0]).splitlines()
     assert heading.endswith("until the clients stopped, due to rule black_hole")
     assert evidence.startswith("  large packets from n1 to n3 vanish")
-    assert lag == "  n3 fell 51 entries behind."
+    assert lag == "  n3 left 51 entries unacknowledged."
 
 
 def test_the_capture_of_a_run_keeps_its_findings(default_run, capsys):
     assert main(["explain", str(default_run / "packets.pcapng")]) == 0
     assert "kept starting elections" in capsys.readouterr().out
+
+
+def test_rules_that_harm_no_client_and_halt_no_member_are_no_problem(default_run):
+    assessment = assess_run(default_run)
+    cut = next(each for each in assessment.troubles if each.cause == "unreachable")
+    loss = replace(cut, symptom=replace(cut.symptom, loss=0.05))
+
+    def describe(trouble, **changes):
+        served = replace(assessment, troubles=[trouble], repeats={trouble: None}, **{"incidents": [], **changes})
+        return write_headline(served)
+
+    assert describe(loss).startswith("no problem found: the clients were served throughout, although raftmon injected")
+    assert describe(cut).startswith("degraded")
+    assert describe(loss, incidents=assessment.incidents).startswith("degraded")

@@ -79,3 +79,8 @@ def test_posted_appends_are_no_snapshot_in_a_run_that_decodes_all_messages(tmp_p
     unpack("logged-cut-follower", tmp_path)
     monkeypatch.setattr(PeerTraffic, "is_sending_bulk", lambda *_: True)
     assert diagnose_if_readable(Recording.open(tmp_path)).notes == []
+
+
+def test_the_pause_of_a_peer_does_not_make_a_killed_member_a_slow_process(diagnose_run):
+    """n1 is dead from 1 s to 4 s, and n2 is paused for a second meanwhile."""
+    assert [(each.member, each.cause) for each in diagnose_run("killed-and-paused").findings] == [("n1", "dead")]

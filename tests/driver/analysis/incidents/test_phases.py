@@ -121,6 +121,14 @@ def test_of_many_incidents_the_cluster_s_and_the_longest_are_told(explain):
     ]
 
 
+def test_the_recurring_incidents_of_a_capture_are_told_once(explain):
+    phases = explain("n1", 2.0, [], KILL).phases
+    spans = [(1, 2), (5, 6.5), (9, 10)]
+    (told,) = tell_incidents([Incident("n1", *span, of_clients=False, phases=phases) for span in spans])
+    assert told.endswith("It recurred 2 times by 10.0 s, for up to 1.5 s.")
+    assert len(tell_incidents([Incident("n1", *span, phases=phases) for span in spans])) == 3
+
+
 def read(folder, *messages, **treatments):
     record(folder, *messages, **{"step_ms": 10, **treatments})
     return read_raft(open_store(folder / "messages.sqlite"), folder / "packets.pcapng", RunLog())
