@@ -472,6 +472,12 @@ def find_logged_names(wire: sqlite3.Connection, key: str) -> list[str]:
     return names
 
 
+def may_have_value(wire: sqlite3.Connection, value: Any) -> bool:
+    """Whether ``select_with_value`` could find a value in any entry. That is much faster to know than in which."""
+    query = "SELECT 1 FROM entries WHERE instr(CAST(coalesce(value, '') AS BLOB), ?) OR substr(value, 1, 1) = x'80'"
+    return wire.execute(query, (_as_logged(value),)).fetchone() is not None
+
+
 def select_with_value(rows: Sequence[sqlite3.Row], key: object, value: Any) -> list[sqlite3.Row]:
     """Return those of a key's rows of ``entries`` that have a client's value.
 

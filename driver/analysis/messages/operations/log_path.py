@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.driver.analysis.anomalies.collect import find_logged_names, select_with_value
+from raftmon.driver.analysis.anomalies.collect import find_logged_names, may_have_value, select_with_value
 from raftmon.driver.analysis.messages.operations.calls import ClientCall, read_calls
 from raftmon.driver.analysis.messages.operations.lookup import MessageLookup
 from raftmon.driver.analysis.messages.operations.record import OperationTrace, WaitStage
@@ -77,6 +77,11 @@ class LogPath:
     def _find_late_messages(self, trace: OperationTrace) -> tuple[sqlite3.Row | None, LoggedWrite | None]:
         """Search beyond the operation's end, until a later operation with the same arguments could be the origin."""
         call = trace.call
+        if not any(
+            value is None or may_have_value(self._lookup.connection, value) for _, value in _list_arguments(call)
+        ):
+            return None, None  # the search would read all later entries of its key in vain
+
         proposal, write = self._find_messages(call, NEVER)
         if proposal is not None and self._carries_request_id(proposal):
             seen_ns = proposal["time_ns"]
