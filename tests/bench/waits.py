@@ -84,9 +84,8 @@ class Benchmark:
 
     def measure_features(self) -> None:
         installations = [self._own, *filter(None, [self._other])]
-        workloads = [Workload(self._default_run, 1)]
-        if not self._options.usual_only:
-            workloads.append(Workload(self._long_run, 10))
+        scales = [1] if self._options.usual_only else [1, 10]
+        workloads = [Workload(self._record_for_both(scale), scale) for scale in scales]
         for installation in installations:
             code = "from raftmon.setup.speedups.loader import *; print(sum(map(is_built, TWINS)), 'of', len(TWINS))"
             print(f"{installation.programs}: {installation.evaluate(code)} modules are compiled")
@@ -122,9 +121,20 @@ class Benchmark:
         self._call("run", "--duration", 3, "--rate", 10, "--fault", "none", "--store", "tiny")
         return "tiny/latest"
 
+    def _record_for_both(self, scale: int) -> RunFolder:
+        """Return a run that the other checkout can read too. It is the older one, and may lack our formats."""
+        if self._other is None:
+            return self._default_run if scale == 1 else self._long_run
+        store = self._folder / f"beside-{scale}"
+        if not store.exists():
+            self._other.call(
+                "raftmon", "run", "--seed", 1, "--duration", scale * self._options.seconds, "--store", store
+            )
+        return RunFolder(store / "latest")
+
     def _record(self, name: str, load_s: int, *, interpreted: bool = False) -> RunFolder:
         run = RunFolder(self._folder / name / "latest")
-        if run.is_run:  # from an earlier call with the same --folder
+        if run.path.exists():  # from an earlier call with the same --folder
             return run
         cost = self._call("run", "--seed", 1, "--duration", load_s, "--store", name, interpreted=interpreted)
         at_s = {event["event"]: event["time_ns"] / 1e9 for event in json_lines(run.events)}
@@ -173,7 +183,7 @@ def main() -> None:
     parser.add_argument("--copies", type=int, default=20, help="of its packets in the large capture")
     parser.add_argument("--appends", type=int, default=_APPENDS)
     parser.add_argument("--raftmon", type=Path, default=Path(sys.executable).with_name("raftmon"), help="the command")
-    parser.add_argument("--beside", type=Path, metavar="CHECKOUT", help="time its features too, with its own .venv")
+    parser.add_argument("--beside", type=Path, metavar="CHECKOUT", help="an older one with its .venv, to time as well")
     parser.add_argument("--features", default="", metavar="REGEX", help="only those whose names contain this")
     parser.add_argument("--usual-only", action="store_true", help="do not time the features on the long run")
     parser.add_argument("--folder", type=Path, help="keep the runs there, and use those that it has")
