@@ -18,34 +18,37 @@ import builtins
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 from typing import Any
 
 _REPLACING = threading.Lock()
 
 
 class _StandIn:
-    """A module, or a name in it. That is looked up at each use, so it follows the patches of tests."""
+    """A module, or a name in it. The name is looked up at each use, so it follows the patches of tests."""
 
-    __slots__ = ("_origin",)
+    __slots__ = ("_module", "_module_name", "_name")
 
-    def __init__(self, module: str, name: str | None) -> None:
-        self._origin = module, name
+    def __init__(self, module_name: str, name: str | None) -> None:
+        self._module_name = module_name
+        self._name = name
+        self._module: ModuleType | None = None
 
     def __call__(self, /, *arguments: Any, **named: Any) -> Any:
-        return _import_now(*self._origin)(*arguments, **named)
+        return self._find()(*arguments, **named)
 
     def __getattr__(self, attribute: str) -> Any:
         if attribute.startswith("_"):  # pytest and inspect probe every global of a module
             raise AttributeError(attribute)
-        return getattr(_import_now(*self._origin), attribute)
+        return getattr(self._find(), attribute)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _import_now, self._origin
+        return _StandIn, (self._module_name, self._name)
 
-
-def _import_now(module: str, name: str | None) -> Any:
-    return __import__(module) if name is None else getattr(__import__(module, fromlist=[name]), name)
+    def _find(self) -> Any:
+        if self._module is None:
+            self._module = __import__(self._module_name, fromlist=[self._name] if self._name else [])
+        return getattr(self._module, self._name) if self._name else self._module
 
 
 @contextmanager

@@ -41,8 +41,9 @@ def test_a_module_is_imported_when_its_attribute_is_read(user):
     assert user.toy_library.LIMIT == 7
 
 
-def test_another_process_gets_the_real_function(user):
-    assert pickle.loads(pickle.dumps(user.double)) is sys.modules["toy_library"].double
+def test_a_function_can_be_sent_to_another_process(user):
+    assert user.double(1) == 2
+    assert pickle.loads(pickle.dumps(user.double))(2) == 4
 
 
 def test_a_missing_name_fails_at_its_use(user):
