@@ -171,7 +171,7 @@ _PROGRAMS = {
     "load(run).messages": "import raftmon; raftmon.load(run).messages",
     "load(run).operations": "import raftmon; raftmon.load(run).operations",
     "check_safely": "from raftmon.checkers import *; check_safely(RegisterChecker(), read_history(run))",
-    "replay": "from raftmon.rules import replay; assert replay('MsgVote drop', run)",
+    "replay": "from raftmon.testing import replay; assert replay('MsgVote drop', run)",
 }
 _PAGES = ("messages", "messages.json?where=kind~Vote", "trace/0", "linearization.html", "zip")
 
