@@ -51,6 +51,10 @@ mkdir {folder}/started 2>/dev/null && exec {server}
 position=$({server} --wsrep-recover 2>&1 | sed -n 's/.*WSREP: Recovered position: *//p' | tail -n 1)
 exec {server} --wsrep-start-position="$position"
 """
+_BACKUP_SETTINGS = "[mariabackup]\nloose-skip-check-privileges\n"
+"""mariadb-backup copies all data to a node that missed too much. It cannot ask a server without grant tables for its
+privileges, and that node would abort.
+"""
 _TIMEOUTS = (
     "evs.keepalive_period=PT0.2S;evs.inactive_check_period=PT0.2S;evs.suspect_timeout=PT1S;evs.inactive_timeout=PT4S;"
     "evs.install_timeout=PT4S;gmcast.peer_timeout=PT2S;gmcast.time_wait=PT1S"
@@ -111,8 +115,9 @@ class GaleraAdapter:
         server = shlex.join([launcher, *self._settings(node, topology, root, folder), *self._flags])
         script = folder / "start.sh"
         script.write_text(_START.format(folder=shlex.quote(str(folder)), server=server))
+        (folder / "my.cnf").write_text(_BACKUP_SETTINGS)
         search_path = f"{root}/usr/bin:{root}/usr/sbin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-        return NodeCommand(("/bin/sh", str(script)), data, {"PATH": search_path})
+        return NodeCommand(("/bin/sh", str(script)), data, {"PATH": search_path, "MYSQL_HOME": str(folder)})
 
     def _settings(self, node: Host, topology: Topology, root: Path, folder: Path) -> list[str]:
         peers = ",".join(peer.presented for peer in topology.nodes)
@@ -134,7 +139,7 @@ class GaleraAdapter:
             "--binlog-format=ROW",
             "--innodb-autoinc-lock-mode=2",
             "--innodb-log-file-size=8M",
-            "--innodb-buffer-pool-size=64M",
+            # No --innodb-buffer-pool-size: a state transfer passes it on to mariadb-backup, which in 10.11 refuses it.
             "--innodb-flush-method=fsync",  # raftmon's own filesystem does not support O_DIRECT
             f"--innodb-flush-log-at-trx-commit={self._flush}",
             "--wsrep-on=1",

@@ -58,6 +58,8 @@ LONG = (
     "tests/mutants/test_legal_variants.py::test_a_legal_variant_keeps_the_rules",
     "tests/mutants/test_legal_variants.py::test_a_faulty_twin_breaks_its_rule",
     "tests/mutants/real/test_plugin.py::test_a_bug_is_caught_by_the_test_that_reached_it_in_the_control",
+    # CI restarts nodes of Galera that catch up without a full copy.
+    "tests/adapters/galera/test_state_transfer.py",
     # CI tries the searches on the servers that start quickly.
     "tests/adapters/kafka/test_requests.py::test_a_right_cluster_is_silent",
     "tests/adapters/kafka/test_search.py::test_a_write_is_acknowledged_message_by_message",
