@@ -12,18 +12,21 @@ from collections import OrderedDict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property, lru_cache
-from itertools import groupby
+from itertools import chain, groupby
 from operator import itemgetter
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
-from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Entry, LoggedOperation
 from raftmon.monitor.rules.message_view import with_text_bytes
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.grouping import group_pairs
+
+with deferred_imports():
+    from raftmon.monitor.raft.decoder import Decoder
 
 _MOST_PACKETS = 256  # whose messages wait for their rows
 _MOST_REMEMBERED = 1 << 16  # entries. A leader may repeat all that a follower has missed, in each append
@@ -38,6 +41,15 @@ _Row = tuple[Any, ...]
 """Two columns that depend on the query, whether the value is cut, and ``_CONTENT``."""
 
 
+class _Beginning(NamedTuple):
+    """The first ``entries`` of an append, which were all left out."""
+
+    group: str
+    first_index: int
+    entries: int
+    operations: list[LoggedOperation]
+
+
 class RecordedEntries:
     """Reads the operations of a database's messages. ``incomplete`` counts the messages that lack some of them."""
 
@@ -49,6 +61,7 @@ class RecordedEntries:
         self._next_stored = next(self._stored, None)
         self._restore = lru_cache(_MOST_REMEMBERED)(_restore_operation)  # every follower gets the same entries
         self._recall = lru_cache(_MOST_REMEMBERED)(self._read_copies)
+        self._beginning: _Beginning | None = None
 
     def read_operations(self, message: sqlite3.Row) -> list[LoggedOperation]:
         """Return the operations in a row of ``messages``. Call it for each row that has entries, in their order."""
@@ -88,14 +101,28 @@ class RecordedEntries:
         if not first_index or last_index - first_index + 1 != message["entries"] or self._has_conflicts:
             return None
 
-        by_index = group_pairs((first_index + row[1], operation) for row, operation in zip(rows, stored, strict=True))
-        operations: list[LoggedOperation] = []
-        for index in range(first_index, last_index + 1):
-            of_entry = by_index.get(index) or self._recall(group, index)
+        by_position = group_pairs((row[1], operation) for row, operation in zip(rows, stored, strict=True))
+        left_out = min(by_position, default=message["entries"])
+        operations = self._recall_beginning(group, first_index, left_out)
+        if operations is None:
+            return None
+        for position in range(left_out, message["entries"]):
+            of_entry = by_position.get(position) or self._recall(group, first_index + position)
             if not of_entry:
                 return None
             operations += of_entry
         return operations
+
+    def _recall_beginning(self, group: str, first_index: int, count: int) -> list[LoggedOperation] | None:
+        """Return the operations of so many entries. A leader repeats the same beginning, and it grows each time."""
+        if self._beginning is None or self._beginning[:2] != (group, first_index) or self._beginning.entries > count:
+            self._beginning = _Beginning(group, first_index, 0, [])
+        added = [self._recall(group, first_index + position) for position in range(self._beginning.entries, count)]
+        if not all(added):
+            return None
+        operations = [*self._beginning.operations, *chain.from_iterable(added)]
+        self._beginning = _Beginning(group, first_index, count, operations)
+        return operations.copy()
 
     @cached_property
     def _has_conflicts(self) -> bool:

@@ -19,7 +19,6 @@ from raftmon.monitor.dry_run.samples import MessageSample, Sample, add_operation
 from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import PacketView
-from raftmon.monitor.queue.whole_segments import cut_segment
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.contents import list_message_nodes, read_wall_offset_ns
@@ -27,11 +26,15 @@ from raftmon.monitor.raft.database.location import MESSAGES_FILE, locate_message
 from raftmon.monitor.raft.database.query import Filter, first_time, select_messages
 from raftmon.monitor.raft.database.reading import open_messages, parse_head
 from raftmon.monitor.raft.filters.fields import CONTEXT_BYTES
-from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.monitor.splice.segments import parse
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import MTU, Link
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.numeric_order import sort_numerically
+
+with deferred_imports():
+    from raftmon.monitor.queue.whole_segments import cut_segment
+    from raftmon.monitor.recorder.message_sink import decode_capture
 
 _MOST_FLOWS = 4096
 _LEAST_MTU = 576  # RFC 791. It leaves room for a payload, whatever a SYN claims

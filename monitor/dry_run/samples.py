@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any
 
 from raftmon.monitor.packets.view import ACK, ICMP, PSH, TCP, UDP, PacketView, ip_packet
@@ -17,6 +18,8 @@ from raftmon.setup.topology import Link
 _FIRST_SEQ = 1000
 _NUMBERS = ("term", "index", "log_term", "commit", "entries", "reject_hint", "snapshot_index", "size")
 _LARGEST = (1 << 63) - 1
+_NAME = attrgetter("name")
+_KEY = attrgetter("key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,8 +155,8 @@ def _parse_message(cursor: Cursor) -> MessageHead:
 def add_operations(head: MessageHead, operations: Sequence[LoggedOperation]) -> None:
     """Add the operations of entries to a message."""
     head.logged += operations
-    head.operations += [operation.name for operation in operations]
-    head.keys += [operation.key for operation in operations if operation.key]
+    head.operations += map(_NAME, operations)
+    head.keys += filter(None, map(_KEY, operations))
 
 
 def parse_samples(items: Iterable[str | Sample | MessageSample]) -> list[Sample | MessageSample]:

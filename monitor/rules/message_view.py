@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import Any, TypeAlias
@@ -64,8 +64,15 @@ def _encode(value: object) -> Any:
     return value.encode(errors="surrogateescape") if isinstance(value, str) else value
 
 
+def _make_text_bytes(values: Sequence[bytes]) -> tuple[TextBytes, ...]:
+    # A dry run converts each entry once, however many messages repeat it.
+    return tuple([value if type(value) is TextBytes else TextBytes(_encode(value)) for value in values])
+
+
 def with_text_bytes(operation: LoggedOperation) -> LoggedOperation:
     """Return an operation whose key and value compare with strings too."""
+    if type(operation.key) is type(operation.value) is TextBytes:
+        return operation
     key, value = TextBytes(_encode(operation.key)), TextBytes(_encode(operation.value))
     return LoggedOperation(operation.name, key, value, operation.request_id, operation.detail, operation.effect)
 
@@ -112,8 +119,8 @@ class MessageView:
     def __post_init__(self) -> None:
         """Convert plain bytes and strings, so that a view that a unit test builds compares as a live one does."""
         self.kind = _KindName(self.kind)
-        self.keys = tuple(map(TextBytes, map(_encode, self.keys)))
-        self.values = tuple(map(TextBytes, map(_encode, self.values)))
+        self.keys = _make_text_bytes(self.keys)
+        self.values = _make_text_bytes(self.values)
         self.logged = tuple(map(with_text_bytes, self.logged))
         if self.context is not None:
             self.context = TextBytes(_encode(self.context))
@@ -161,13 +168,13 @@ _PLAIN_FIELDS = (
 _READERS: dict[str, Callable[[MessageHead], Any]] = {
     **{name: attrgetter(name) for name in _PLAIN_FIELDS},
     "kind": lambda head: _KindName(head.kind),
-    "keys": lambda head: tuple(TextBytes(_encode(key)) for key in head.keys),
+    "keys": lambda head: _make_text_bytes(head.keys),
     "context": lambda head: None if head.context is None else TextBytes(_encode(head.context)),
     "operations": lambda head: tuple(head.operations),
     "reject": lambda head: bool(head.reject),
     "reject_hint": lambda head: head.reject_hint or 0,
     "snapshot_index": lambda head: head.snapshot_index or 0,
-    "values": lambda head: tuple(TextBytes(_encode(operation.value)) for operation in head.logged if operation.key),
+    "values": lambda head: _make_text_bytes([operation.value for operation in head.logged if operation.key]),
     "logged": lambda head: tuple(map(with_text_bytes, head.logged)),
     "channel": lambda head: head.channel or head.carrier,
 }
