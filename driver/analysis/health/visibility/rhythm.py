@@ -198,7 +198,7 @@ def _is_keepalive(stream: _Talk) -> Column:
             rank == 0 and size in _KEEPALIVE_BYTES and gap_s > 1
         ):
             sizes.append(size)
-    return np.isin(stream.size, sizes)
+    return np.isin(stream.size, [*sizes, *(2 * size for size in sizes[:1])])  # in a queue, two may share a packet
 
 
 def _find_leaderships(network: PeerNetwork, talks: dict[Link, _Talk], link: Link) -> Iterator[tuple[Link, Interval]]:

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from raftmon.driver.analysis.health.visibility.rhythm import _Talk, _trim_campaigns
+from raftmon.driver.analysis.health.visibility.rhythm import _is_keepalive, _Talk, _trim_campaigns
 
 
 @pytest.mark.parametrize(
@@ -19,3 +19,9 @@ def test_a_leader_owes_no_heartbeats_since_its_messages_about_votes(early_s, is_
     times_s = np.array([*early_s, *np.arange(12.7, 17.95, 0.1), 19.5])
     requests = _Talk(times_s, np.arange(len(times_s)), np.full(len(times_s), 70), (times_s < 12) & is_append)
     assert _trim_campaigns(requests, 0.1, first_packet_s).period == pytest.approx((start_s, 17.9))
+
+
+def test_two_keepalives_in_one_packet_are_no_append():
+    sizes = np.array([28, 28, 28, 56, 45])
+    stream = _Talk(np.array([0, 5 / 3, 10 / 3, 7, 7.5]), np.arange(5), sizes, np.ones(5, bool))
+    assert stream[~_is_keepalive(stream)].size.tolist() == [45]
