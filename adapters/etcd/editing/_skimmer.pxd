@@ -16,11 +16,12 @@ cdef class Skimmer:
     @cython.locals(version=int64_t, fragment=int64_t, words=int64_t, flags=int64_t, start=int64_t, payload=bytes)
     cpdef skim(self, bytes packet, now_ns, departure_ns=*)
     cdef _skim_spliced(self, ports, seq, bytes payload, now_ns, departure_ns)
-    @cython.locals(is_continued=bint, body=bytes, first_end=int64_t)
+    @cython.locals(is_continued=bint, begins_frame=bint, body=bytes, ends=list, start=int64_t, end=int64_t)
     cdef _skim_frames(self, stream, scanner, ports, bytes packet, bytes payload, now_ns)
-    cdef bint _begin_frame(self, scanner, bytes body) except -1
-    @cython.locals(is_first=bint, waits=bint)
+    cdef _must_wait(self, scanner, bytes body, int64_t start)
+    @cython.locals(waits=bint)
     cdef _defer(self, stream, ports, bytes packet, bytes payload, missing, now_ns)
+    cdef _hold(self, ports, bytes packet, bytes payload, now_ns)
     @cython.locals(heads=list, offset=int64_t, end=int64_t)
-    cdef bint _preview_frames(self, scanner, bytes body, int64_t first_end, now_ns) except -1
+    cdef bint _preview_frames(self, scanner, bytes body, list ends, now_ns) except -1
     cdef tuple _read_first_fields(self, bytes packet, int64_t start, int64_t end)

@@ -77,6 +77,19 @@ def join_chunks(data: bytes) -> tuple[bytes, bool]:
     return b"".join(parts), offset == len(data)
 
 
+def cut_chunks(data: bytes, skipped: int) -> tuple[bytes, bytes]:
+    """Return the rest of valid HTTP chunks after ``skipped`` bytes of content, and a header for its first chunk."""
+    offset = 0
+    while True:
+        size_line = _CHUNK(data, offset)
+        assert size_line is not None
+        size = int(size_line[1], 16)
+        if skipped < size:
+            return data[size_line.end() + skipped :], b"%x\r\n" % (size - skipped)
+        skipped -= size
+        offset = size_line.end() + size + 2
+
+
 def write_frame(raw: bytes) -> bytes:
     """Return a raftpb.Message, or an entry, with its size before it."""
     return _U64.pack(len(raw)) + raw

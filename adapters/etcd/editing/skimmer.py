@@ -15,7 +15,7 @@ import struct
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
-from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, find_frame_end, join_chunks
+from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, cut_chunks, find_frame_end, join_chunks
 from raftmon.adapters.etcd.editing.scanner import PEEK, MessageScanner
 from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
 from raftmon.adapters.etcd.editing.streams import LinkStreams
@@ -198,74 +198,88 @@ class Skimmer:
     ) -> Verdict | None:
         """Skim a segment that begins a frame, or may complete the one that the deferred segments have begun."""
         is_continued = bool(stream.unscanned)
-        body, is_whole = join_chunks(b"".join([*stream.unscanned, payload]))
+        chunks = b"".join([*stream.unscanned, payload])
+        body, is_whole = join_chunks(chunks)
         if not body:
             return None
-        first_end = find_frame_end(scanner.carrier, body, 0)
-        if first_end > len(body):
-            if not is_continued and not self._begin_frame(scanner, body):
-                return None
-            return self._defer(stream, ports, packet, payload, first_end - len(body), now_ns)
 
-        if not is_whole or not self._preview_frames(scanner, body, first_end, now_ns):
+        ends = []  # of the complete frames
+        start = end = 0
+        while start < len(body) and (end := find_frame_end(scanner.carrier, body, start)) <= len(body):
+            ends.append(end)
+            start = end
+        if is_continued and not ends:
+            return self._defer(stream, ports, packet, payload, end - len(body), now_ns)
+
+        # A busy sender begins its next frame in the same segment. Nothing may change until that one is plain too.
+        begins_frame = start < len(body)
+        waits = self._must_wait(scanner, body, start) if begins_frame else False
+        if waits is None or not (begins_frame or is_whole):
             return None
-        if is_continued and stream.withheld:
-            self._gatherings[ports].release(now_ns)
-        scanner.missing = 0
-        scanner.has_passed = False
-        stream.pass_unscanned(len(payload))
-        return ACCEPT
+        if waits and self._open_gathering(ports).room.free <= 0:
+            return None
+        if ends and not self._preview_frames(scanner, body, ends, now_ns):
+            return None
 
-    def _begin_frame(self, scanner: MessageScanner, body: bytes) -> bool:
-        """Whether the beginning of a frame plainly passes, or plainly has to wait. Otherwise the editor decides."""
-        if len(body) < 2 * PEEK:
-            return False
+        rest, header = cut_chunks(chunks, start) if begins_frame else (b"", b"")
+        decided_size = len(payload) - len(rest)
+        if waits or stream.withheld:
+            self._gatherings[ports].release(now_ns, decided_size if waits else 0)
+        stream.pass_unscanned(decided_size, header)
+        scanner.missing = end - len(body)
+        scanner.has_passed = begins_frame and not waits
+        self._reach.read += scanner.has_passed
+        if begins_frame:
+            stream.defer(rest, withholds=waits)
+        return self._hold(ports, packet, payload, now_ns) if waits else ACCEPT
+
+    def _must_wait(self, scanner: MessageScanner, body: bytes, start: int) -> bool | None:
+        """Whether the incomplete frame at ``start`` has to wait, or passes. None if the editor must decide that."""
+        is_short = len(body) - start < 2 * PEEK
         if scanner.carrier == "msgapp":
-            kind = "MsgApp" if body[0] == APP_ENTRIES else None
+            kind = "MsgApp" if body[start] == APP_ENTRIES else None
+        elif is_short:
+            return None
         else:
-            first_fields = self._read_first_fields(body, _SIZE_BYTES, len(body))
+            first_fields = self._read_first_fields(body, start + _SIZE_BYTES, len(body))
             kind = None if first_fields is None else first_fields[0]
         if kind is None:
-            return False
+            return None
 
-        put = _SINGLE_PUT(body) if kind in self._keyed else None
+        put = _SINGLE_PUT(body, start) if kind in self._keyed else None
         has_other_key = put is not None and not self._find_key_part(body, put.end(), put.end() + ord(put[1]))
         if has_other_key or kind not in self._matched:
-            scanner.has_passed = True
-            self._reach.read += 1
-            return True
-        return kind in self._always_complete
+            return None if is_short else False
+        return True if kind in self._always_complete else None
 
     def _defer(
         self, stream: StreamEditor, ports: bytes, packet: bytes, payload: bytes, missing: int, now_ns: int
     ) -> Verdict | None:
-        """Let a segment pass or wait, after which at least ``missing`` bytes are needed to complete anything."""
+        """Let a further segment of a frame pass or wait, after which at least ``missing`` bytes are needed."""
         scanner = stream.scanner
         assert scanner is not None
-        is_first = scanner.between_frames and not stream.unscanned
-        waits = not scanner.has_passed if is_first else stream.withheld > 0
-        if waits:
-            gathering = self._open_gathering(ports) if is_first else self._gatherings[ports]
-            if gathering.room.free <= 0:
-                return None
-            gathering.add(packet, payload, now_ns, self._departure_ns)
-            if self._wait.waits is not gathering.attach:
-                self._wait = PlainWait(ACCEPT.copies, waits=gathering.attach)
-
+        waits = stream.withheld > 0
+        if waits and self._gatherings[ports].room.free <= 0:
+            return None
         scanner.missing = missing
         stream.defer(payload, withholds=waits)
-        return self._wait if waits else ACCEPT
+        return self._hold(ports, packet, payload, now_ns) if waits else ACCEPT
 
-    def _preview_frames(self, scanner: MessageScanner, body: bytes, first_end: int, now_ns: int) -> bool:
-        """Whether these are complete messages on which no rule acts. If so, they count as read."""
+    def _hold(self, ports: bytes, packet: bytes, payload: bytes, now_ns: int) -> Verdict:
+        """Let a segment wait for the end of its last frame."""
+        gathering = self._gatherings[ports]
+        gathering.add(packet, payload, now_ns, self._departure_ns)
+        if self._wait.waits is not gathering.attach:
+            self._wait = PlainWait(ACCEPT.copies, waits=gathering.attach)
+        return self._wait
+
+    def _preview_frames(self, scanner: MessageScanner, body: bytes, ends: list[int], now_ns: int) -> bool:
+        """Whether the frames with these ends are messages on which no rule acts. If so, they count as read."""
         state = scanner.state  # (term, index) of a msgapp stream; it is stored only if all frames pass
         heads: list[MessageHead | None] = []
         end = 0
-        while end < len(body):
-            offset = end
-            end = find_frame_end(scanner.carrier, body, offset) if offset else first_end
-            if end > len(body):
-                return False
+        for next_end in ends:
+            offset, end = end, next_end
             if scanner.carrier == "message":
                 first_fields = self._read_first_fields(body, offset + _SIZE_BYTES, end)
                 if first_fields is None:

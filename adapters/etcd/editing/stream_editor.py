@@ -254,9 +254,12 @@ class StreamEditor:
             self._withheld += payload
         self.advance(len(payload))
 
-    def pass_unscanned(self, size: int) -> None:
-        """Move on by the deferred bytes and ``size`` more, which are whole chunks of frames on which no rule acts."""
-        self.unscanned.clear()
+    def pass_unscanned(self, size: int, header: bytes = b"") -> None:
+        """Move on by the deferred bytes and ``size`` more, which are frames on which no rule acts.
+
+        If they end inside a chunk, the rest of that chunk is read later as if it began with ``header``.
+        """
+        self.unscanned = [header] if header else []
         self._withheld.clear()
         self.advance(size)
 

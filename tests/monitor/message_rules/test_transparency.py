@@ -14,7 +14,7 @@ from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.message_rules.triggers import parse_trigger
 from raftmon.monitor.packets.view import RST
 from raftmon.monitor.rules import resequencer
-from raftmon.monitor.rules.actions.kinds import Call
+from raftmon.monitor.rules.actions.kinds import Call, Drop, MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.rule import Rule
 from raftmon.monitor.splice.segments import parse
@@ -163,6 +163,49 @@ def test_exactly_the_matching_messages_are_dropped_if_a_rule_slices_their_segmen
     transfer.write(system.encode(messages, rng)).run()
 
     assert system.decode(transfer.received) == [message for message in messages if message[0] % 3]
+
+
+def connect_with_function(system, network, seed, function):
+    transfer = Transfer(system.create_stage, network, seed)
+    transfer.engine.load(transfer.engine.ruleset.with_rule(Rule("own", ALWAYS, MessageCall(function))), 0)
+    return transfer.write(system.greeting, [500]).run()
+
+
+@pytest.mark.parametrize("carrier", ["message", "msgapp"])
+@pytest.mark.parametrize(
+    "network",
+    [Network(), Network(room=3), Network(mss=524, window=4000, scale=0), ROUGH],
+    ids=["clean", "little room", "small window", "rough"],
+)
+@FEW
+@SEEDS
+def test_a_function_gets_each_message_once_wherever_segments_and_chunks_end(carrier, network, seed):
+    system, messages = Etcd(carrier, ""), draw_messages(rng := random.Random(seed))
+    dropped = set(rng.sample(range(1, MESSAGES + 1), 2))
+    seen = []
+
+    def message(view):
+        seen.append(view.commit)
+        return Drop() if view.commit in dropped else None
+
+    transfer = connect_with_function(system, network, seed, message).write(system.encode(messages, rng)).run()
+
+    assert seen == list(range(MESSAGES + 1))
+    assert system.decode(transfer.received) == [message for message in messages if message[0] not in dropped]
+
+
+@pytest.mark.parametrize("carrier", ["message", "msgapp"])
+def test_messages_that_share_segments_need_no_editor_and_do_not_wait_for_the_next(carrier, monkeypatch):
+    system, messages = Etcd(carrier, ""), [(commit, bytes(3300)) for commit in (1, 2, 3)]
+    data = system.encode(messages, random.Random(0))  # in chunks of 2,048 bytes
+    transfer = connect_with_function(system, Network(), 1, lambda _view: None)
+    transfer.in_flight = 20
+    with monkeypatch.context() as patch:
+        patch.delattr(EditedRules, "_read_segment")
+        transfer.write(data[:-1000], [1448] * 8).run(limit_ms=3)
+
+    assert system.decode(transfer.run().received) == messages[:2]
+    assert transfer.write(data[-1000:]).run().received == system.greeting + data
 
 
 @pytest.mark.parametrize("carrier", ["message", "msgapp"])
