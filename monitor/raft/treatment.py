@@ -179,9 +179,12 @@ class TreatmentStep:
     rule: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Treatment:
-    """What the monitor did to a packet or a message. ``user_comment`` is for display, and decides nothing."""
+    """What the monitor did to a packet or a message. ``user_comment`` is for display, and decides nothing.
+
+    All messages of a slow link share one object, so what the recorder asks of each is cached.
+    """
 
     steps: tuple[TreatmentStep, ...] = ()
     user_comment: str = ""
@@ -189,24 +192,28 @@ class Treatment:
 
     def has(self, effect: RuleEffect) -> bool:
         """Whether one of the steps has this effect."""
-        return any(step.effect is effect for step in self.steps)
+        return effect in self._effects
+
+    @functools.cached_property
+    def _effects(self) -> tuple[RuleEffect, ...]:
+        return tuple(step.effect for step in self.steps)
 
     @property
     def may_lengthen_stream(self) -> bool:
         """Whether a receiver on the packet's connection may acknowledge more bytes than their sender wrote."""
         return any(step.splices or step.effect in _INSERTIONS or step.text == BEHIND_GAP for step in self.steps)
 
-    @property
+    @functools.cached_property
     def action(self) -> RuleEffect | None:
         """The effect that matters most, or None if nothing was done."""
-        return min((step.effect for step in self.steps), key=_RANK.__getitem__, default=None)
+        return min(self._effects, key=_RANK.__getitem__, default=None)
 
     @property
     def delay_ms(self) -> float:
         """For how long packet rules and the topology delayed the packet after it was recorded."""
         return sum(step.delay_ms for step in self.steps)
 
-    @property
+    @functools.cached_property
     def text(self) -> str:
         """The steps as people read them. A user's comment replaces those on the packet."""
         if not self.user_comment:
