@@ -11,7 +11,7 @@ from raftmon.driver.analysis.health.columns.series import Interval, merge_series
 from raftmon.driver.analysis.health.symptoms.connections import find_rejections
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
-from raftmon.driver.analysis.health.visibility.timing import CATCH_UP_S, KEEPALIVE_S, STALL_S
+from raftmon.driver.analysis.health.visibility.timing import CATCH_UP_S, KEEPALIVE_S, STALL_S, START_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.monitor.packets.view import FIN
 
@@ -23,15 +23,21 @@ def find_removals(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the time from each removal until the member was back. A leader's may leave the cluster without one."""
     for member in traffic.members:
         for sign, start_s in _list_departures(traffic, member):
-            returns_s = [each.lifetime.start_s for each in traffic.list_own_streams(member)]
-            returns_s += [traffic.member_changes.get((change, member), start_s) for change in _ADDITIONS]
-            end_s = min((each for each in returns_s if each > start_s), default=traffic.period.end_s)
-            yield Symptom(sign, Interval(start_s, end_s), member=member)
+            yield Symptom(sign, Interval(start_s, _find_return_s(traffic, member, start_s)), member=member)
 
             if traffic.run.incidents is None and member in traffic.find_leaders(Interval(start_s - STALL_S, start_s)):
                 for vacancy in traffic.list_vacancies(traffic.stall_s):
                     if abs(vacancy.start_s - start_s) < 2 * STALL_S:
                         yield Symptom(Sign.LEADER_REMOVED, vacancy, member=member)
+
+
+def _find_return_s(traffic: PeerTraffic, member: str, removed_s: float) -> float:
+    """Return when a member served a stream again. If it did not soon after it was added again, return that time."""
+    later = (each for each in traffic.list_own_streams(member) if each.lifetime.start_s > removed_s)
+    serves_s = min((each.data.period.start_s for each in later), default=np.inf)
+    changes_s = (traffic.member_changes.get((change, member), removed_s) for change in _ADDITIONS)
+    added_s = min((each for each in changes_s if each > removed_s), default=np.inf)
+    return min(serves_s if serves_s < added_s + START_S else added_s, traffic.period.end_s)
 
 
 def _list_departures(traffic: PeerTraffic, member: str) -> list[tuple[Sign, float]]:

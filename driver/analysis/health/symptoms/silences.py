@@ -101,7 +101,7 @@ def _divide_at_exit(traffic: PeerTraffic, member: str, gap: Interval) -> Iterato
         return
     if closed.period.start_s - gap.start_s >= KEEPALIVE_S:
         yield from _divide_at_outages(traffic, member, Interval(gap.start_s, closed.period.start_s))
-    down = Interval(max(gap.start_s, closed.period.start_s), gap.end_s)
+    down = _end_at_restart(traffic, member, Interval(max(gap.start_s, closed.period.start_s), gap.end_s))
     if refusal := _find_refusal(traffic, member, down):
         yield replace(refusal, sign=Sign.REFUSES_AFTER_EXIT, proof=closed.first_packet)
     elif gap.start_s > traffic.period.start_s and _shows_exit(traffic, member, closed, down):
@@ -111,9 +111,17 @@ def _divide_at_exit(traffic: PeerTraffic, member: str, gap: Interval) -> Iterato
 def _shows_exit(traffic: PeerTraffic, member: str, closed: Series, down: Interval) -> bool:
     """Whether closed connections and a silence suffice. A peer that drops a removed member closes them one by one."""
     here = traffic.capture_point
-    if here and here != member and traffic.signs_of_life[here].find_gaps(down, max(down.length_s / 2, STALL_S)):
-        return closed.period.length_s < 2 * BURST_S and down.length_s >= STALL_S
-    return down.length_s >= (STALL_S if traffic.is_etcd else traffic.silence_s)
+    is_unwatched = here and here != member and traffic.signs_of_life[here].find_gaps(down, down.length_s / 2)
+    return down.length_s >= traffic.silence_s and not (is_unwatched and closed.period.length_s >= 2 * BURST_S)
+
+
+def _end_at_restart(traffic: PeerTraffic, member: str, down: Interval) -> Interval:
+    """End a downtime when the port accepts connections again, unless the new process then stays silent for long."""
+    dials = [sent[sent.is_dial] for sent in _select_received(traffic, member, down).values()]
+    refused_s = max((each.time_s[np.isinf(each.acked_s)].max(initial=down.start_s) for each in dials), default=0)
+    listens_s = merge_series(each[np.isfinite(each.acked_s)] for each in dials).find_after_s(refused_s)
+    has_started = down.end_s < min(listens_s + START_S, traffic.period.end_s)
+    return Interval(down.start_s, min(listens_s, down.end_s)) if has_started else down
 
 
 def find_exit(traffic: PeerTraffic, member: str, period: Interval, least: int = STREAMS) -> Series | None:
@@ -134,10 +142,13 @@ def find_exit(traffic: PeerTraffic, member: str, period: Interval, least: int = 
 
 
 def _keeps_a_connection(traffic: PeerTraffic, member: str, period: Interval) -> bool:
-    """Whether a member's kernel acknowledged data on a connection from before a period. So its process lives."""
-    received = _select_received(traffic, member, period).values()
-    older = (sent[~np.isin(sent.flow, sent.flow[sent.has(SYN)])] for sent in received)
-    return any(np.any(sent.is_new_data & (sent.acked_s < period.end_s - DRAIN_S)) for sent in older)
+    """Whether a member's kernel acknowledged data on a connection from well before a period. So its process lives."""
+    for link, sent in _select_received(traffic, member, period).items():
+        recent = traffic.links[link].during(Interval(period.start_s - STALL_S, period.end_s))
+        older = sent[~np.isin(sent.flow, recent.flow[recent.has(SYN)])]
+        if np.any(older.is_new_data & (older.acked_s < period.end_s - DRAIN_S)):
+            return True
+    return False
 
 
 def _divide_at_outages(traffic: PeerTraffic, member: str, gap: Interval) -> Iterator[Symptom]:
@@ -176,7 +187,9 @@ def _classify_by_kernel(traffic: PeerTraffic, member: str, gap: Interval) -> Ite
     elif gap.length_s < traffic.silence_s or _waits_to_serve(traffic, member, gap):
         return
     elif ignored := _select_ignored(traffic, member, gap):
-        yield Symptom(Sign.SILENCE, gap, ignored.cite(), member=member)
+        is_same_process = gap.start_s == traffic.period.start_s or _keeps_a_connection(traffic, member, gap)
+        if is_same_process or not traffic.is_etcd:  # a new one listens for a while before it responds
+            yield Symptom(Sign.SILENCE, gap, ignored.cite(), member=member)
     elif Sight.ETCD | Sight.TCPDUMP | Sight.PAIRED in traffic.sight:
         for unheard in traffic.packets[member].find_gaps(gap, traffic.silence_s):
             here = traffic.capture_point
@@ -211,7 +224,9 @@ def _find_refusal(traffic: PeerTraffic, member: str, gap: Interval) -> Symptom |
 def select_delivered(sent: Segments, refusing: Interval) -> Segments:
     """Return the data that arrived late in a time of refusals. A process that shuts down closes its port first."""
     later = sent.during(Interval(refusing.start_s + refusing.length_s / 2, refusing.end_s - DRAIN_S))
-    return later[later.is_new_data & (later.wait_s < STALL_S)]
+    opened = sent.during(refusing)
+    is_old = ~np.isin(later.flow, opened.flow[opened.is_dial])  # one that keeps crashing listens now and then
+    return later[is_old & later.is_new_data & (later.wait_s < STALL_S)]
 
 
 def _select_ignored(traffic: PeerTraffic, member: str, gap: Interval) -> Series | None:

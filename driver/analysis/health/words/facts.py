@@ -20,6 +20,13 @@ _MOST_SILENCES = 3
 def write_facts(traffic: PeerTraffic, members: Sequence[str], symptoms: Sequence[Symptom]) -> Iterator[MemberFacts]:
     """Yield the facts of each member. ``symptoms`` are as the detectors found them."""
     shorten = traffic.network.roster.names.shorten
+    for absence in [each for each in symptoms if each.sign in LEAVING and each.member == traffic.capture_point]:
+        # The peers had nothing to say to the capturing member meanwhile.
+        symptoms = [
+            each
+            for each in symptoms
+            if each.member == absence.member or each.sign in LEAVING or each.period.overlap_s(absence.period) < 0
+        ]
     for name in members:
         own = {each for each in traffic.members if shorten(each) == name}
         until_s, role = _find_last_role(traffic, own)
