@@ -77,7 +77,7 @@ EXPECTATIONS = {
         Expectation("--stats", "round trips .* follower lag .* no violation"),
         Expectation("op:slowest-read", "call .* part ms .* total"),
         Expectation("tcpdump", replaced_by="cp store/latest/packets.pcapng peers.pcap"),
-        Expectation("explain peers.pcap", "cause: .* next: .* examined: .* of n1, n2 and n3"),
+        Expectation("explain peers.pcap", "n1: .* n2: .* n3: .* cause: .* next: "),
     ],
     "rules": [
         Expectation("by_size.py", r"by_size: was called for \S+ packets, acted on [1-9]"),
