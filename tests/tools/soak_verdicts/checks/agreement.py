@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator
+from typing import Any
 
 from tests.tools.soak_verdicts.checks.base import Mistake
 from tests.tools.soak_verdicts.evidence import Evidence
@@ -63,6 +64,15 @@ def _compare_conclusions(outputs: Outputs) -> Iterator[Mistake]:
                 yield Mistake(f"the {name} lacks check's line on {label}", line)
 
 
+def _expect_line(phase: dict[str, Any], lone_phases: list[dict[str, Any]]) -> str:
+    """Return the text for a phase. A node's refers to the cluster's outage, which may print only its cause."""
+    for lone in lone_phases:
+        is_within = lone["start_s"] - 0.5 < phase["start_s"] < phase["end_s"] < lone["end_s"] + 0.5
+        if is_within and lone["text"] == phase["text"] and phase["of_node"]:
+            return "the cluster's outage"
+    return "the restart" if phase["kind"] == "restart" else phase["text"]
+
+
 def _compare_incidents(outputs: Outputs) -> Iterator[Mistake]:
     """Check that each output tells the stored incidents once, with their phases, and nothing that competes."""
     incidents = outputs.results["incidents"]
@@ -72,10 +82,13 @@ def _compare_incidents(outputs: Outputs) -> Iterator[Mistake]:
         if all(each["node"] is None for each in wanted):  # the longest of a node always has a place
             wanted[-1:] = [each for each in ranked if each["node"]][:1] or wanted[-1:]
         lines = [each["text"] for each in wanted]
-        phases = [phase for each in wanted for phase in each["phases"] if each["phases"][1:]]
+        phases = [
+            {**phase, "of_node": each["node"]} for each in wanted for phase in each["phases"] if each["phases"][1:]
+        ]
         # A restart is one line, and a short pause between two calls has none.
         phases = [phase for phase in phases if phase["kind"] != "clients-idle" or phase["ms"] >= 500]
-        lines += ["the restart" if phase["kind"] == "restart" else phase["text"] for phase in phases]
+        lone = [each["phases"][0] for each in wanted if each["node"] is None and not each["phases"][1:]]
+        lines += [_expect_line(phase, lone) for phase in phases]
         if len(_INCIDENT.findall(unwrap(text))) != len(wanted) or not all(contains(text, each) for each in lines):
             yield Mistake(f"the {name} has other incidents", str([each["text"] for each in wanted]))
         # In the sense of CAP, a cluster is available although one of its nodes is down.
