@@ -8,6 +8,7 @@ correct: see ``FINDINGS_STAND``.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, NamedTuple
@@ -30,7 +31,7 @@ from raftmon.driver.histories.history import (
 )
 from raftmon.driver.histories.operation import LAST_READS, NEVER
 from raftmon.driver.storage.recording import Recording
-from raftmon.monitor.fidelity import Disturbance, Spoils, count_unrecorded, find_disturbances
+from raftmon.monitor.fidelity import Disturbance, Spoils, count_unrecorded, find_disturbances, list_disturbances_so_far
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.shipped_files import locate
 
@@ -219,7 +220,10 @@ def _check_one_cluster(recording: Recording) -> Iterator[BrokenAssumption]:
 def _check_fidelity(history: History, recording: Recording) -> Iterator[BrokenAssumption]:
     """Yield what made the recording incomplete, according to monitor.json. Slowness alone does not."""
     counters, settings = recording.counters, recording.settings
-    disturbances = disturbances_of(history, counters)
+    if recording.is_live:  # its monitor has not ended, and need not have
+        disturbances = list_disturbances_so_far(counters, math.inf)
+    else:
+        disturbances = disturbances_of(history, counters)
     # A test and a scenario have no planned duration, and check their history while the monitor runs.
     if not counters and settings.monitored and settings.duration_s:
         why = "there is no monitor.json: the run is still live, or was killed"

@@ -12,6 +12,7 @@ from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.histories.history import MONOTONIC, ONE_IN_FLIGHT, READABLE
 from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS
@@ -176,3 +177,11 @@ def test_a_standstill_is_told_once_with_its_time_and_the_bound_that_it_broke(tmp
 def test_the_own_client_of_a_test_may_write_a_value_again(tmp_path):
     again = [event(FIRST_PROCESS, "invoke", "write", 1, 3), event(FIRST_PROCESS, "ok", "write", 1, 4)]
     assert assumed(tmp_path, [*WROTE, *again], config=RUN).valid is Valid.YES
+
+
+@pytest.mark.parametrize(("counted", "broken"), [({}, []), ({"recorder_lost_packets": 3}, [FIDELITY])])
+def test_a_live_monitor_is_judged_by_what_it_has_missed_so_far(tmp_path, counted, broken):
+    assumed(tmp_path, WROTE, config={"system": "etcd", "duration_s": 5})
+    counters = make_counters({"finished": False, "packets": 9, **counted})
+    recording = Recording.so_far(RunFolder(tmp_path), RunFacts(), counters)
+    assert names(Assumptions(recording=recording).check(read_history(tmp_path))) == broken
