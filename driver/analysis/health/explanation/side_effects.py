@@ -37,12 +37,12 @@ def _is_explained(traffic: PeerTraffic, effect: Trouble, causes: ByTime[Trouble]
     near = causes.find(effect.period.widen(RETRY_S))
     near = [each for each in near if _has_kind(each, effect) and _has_size(traffic, each, effect)]
     times = effect.symptom.waits or to_delays([effect.period])
-    whole_s = times.measure_cover_s(times.span)
+    whole_s = times.delay_s.sum()
     least_s = whole_s / 2 if effect.symptom.waits else max(whole_s / 2, whole_s - RETRY_S)
 
     def is_covered(ends: set[str]) -> bool:
-        reaches = to_delays(_find_reach(each, effect) for each in near if _lies_on(each, effect, ends))
-        return bool(reaches.measure_covers_s(times).sum() > least_s * times.delay_s.sum() / max(whole_s, 1e-9))
+        reaches = to_delays(_find_reach(each, effect) for each in near if _lies_on(traffic, each, effect, ends))
+        return bool(reaches.measure_covers_s(times).sum() > least_s)
 
     if effect.symptom.sign in SILENCES and not traffic.is_from_monitor:  # only what names the member can stand for it
         return is_covered({effect.member})
@@ -50,13 +50,13 @@ def _is_explained(traffic: PeerTraffic, effect: Trouble, causes: ByTime[Trouble]
     return all(map(is_covered, places))
 
 
-def _lies_on(cause: Trouble, effect: Trouble, ends: set[str]) -> bool:
+def _lies_on(traffic: PeerTraffic, cause: Trouble, effect: Trouble, ends: set[str]) -> bool:
     """Whether a trouble concerns a link, or one member's links."""
     if effect.cause is Cause.NO_LEADER:
         return True  # any member may be the one that a quorum lacks
     if cause.symptom.former_name in ends:
         return True
-    if cause.symptom.member or not cause.peers:
+    if not cause.peers or (cause.symptom.member and not cause.is_of_own_links(traffic)):
         return not ends.isdisjoint(cause.members)  # it is the member's own, so it is on all its links
     links = [{cause.member, peer} for peer in cause.peers]
     return any(ends <= link for link in links)
@@ -64,7 +64,7 @@ def _lies_on(cause: Trouble, effect: Trouble, ends: set[str]) -> bool:
 
 def _has_kind(cause: Trouble, effect: Trouble) -> bool:
     """Whether one kind of trouble can produce the other. What raftmon injected has no other cause."""
-    if cause.cause is Cause.REMOVED_MEMBER and cause.symptom.sign is Sign.LEADER_REMOVED:
+    if cause.symptom.sign is Sign.LEADER_REMOVED:
         return effect.cause is Cause.NO_LEADER
     if effect.is_logged or not cause.cause.traits.explains:
         return False

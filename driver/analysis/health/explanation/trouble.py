@@ -74,10 +74,14 @@ class Trouble:
         """Whether its members cannot vote on its links meanwhile. A link that loses only some packets lets them."""
         return self.cause.traits.silences and not 0 < self.symptom.loss < 1
 
+    def is_of_own_links(self, traffic: PeerTraffic) -> bool:
+        """Whether it lies on links of the capturing member. Either end of those may be at fault."""
+        return self.cause in _OF_A_PATH and self.member == traffic.capture_point and bool(self.peers)
+
     def list_places(self, traffic: PeerTraffic) -> list[str]:
-        """Return its members, or the links of the capturing member: either end of those may be at fault."""
+        """Return its members, or the links of the capturing member."""
         shorten = traffic.network.roster.names.shorten
-        if self.cause in _OF_A_PATH and self.member == traffic.capture_point and self.peers:
+        if self.is_of_own_links(traffic):
             member, *peers = map(shorten, (self.member, *self.peers))
             if len(peers) == 1:
                 return [f"the link between {enumerate_nodes((member, *peers))}"]

@@ -19,7 +19,7 @@ from raftmon.driver.analysis.health.columns.series import (
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
-from raftmon.driver.analysis.health.visibility.timing import STALL_S
+from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 SLOW_S = 0.05  # half of etcd's heartbeat interval, and more than a delayed acknowledgement of Linux
@@ -51,10 +51,10 @@ def find_slow_links(traffic: PeerTraffic) -> Iterator[Symptom]:
 def _select_slow_trips(traffic: PeerTraffic, link: Link, limit_s: float) -> Iterator[Delays]:
     trips = traffic.round_trips[link]
     for period in trips.find_slow_periods(limit_s, LAST_DECILE):
-        slow = trips.during(period)
-        is_lasting = period.length_s >= _MIN_SLOW_PERIOD_S and slow.count_ticks() >= MIN_SAMPLES
-        if is_lasting and not _may_be_the_host(traffic, link, period, slow):
-            yield slow
+        for slow in trips.during(period).split(2 * KEEPALIVE_S):  # nothing is known of a time without a sample
+            is_lasting = slow.period.length_s >= _MIN_SLOW_PERIOD_S and slow.count_ticks() >= MIN_SAMPLES
+            if is_lasting and not _may_be_the_host(traffic, link, slow.period, slow):
+                yield slow
 
 
 def _is_distance(traffic: PeerTraffic, link: Link, slow: Delays) -> bool:
@@ -85,7 +85,7 @@ def _classify_slow_link(traffic: PeerTraffic, link: Link, slow: Delays, usual_s:
     sign = Sign.SLOW_ONE_WAY if is_directed else Sign.SLOW_ROUND_TRIP
     if forward_s is not None and forward_s < total_s / 2:
         link = link[::-1]
-    period = Interval(slow.period.start_s, slow.ends.period.end_s)
+    period = Interval(slow.period.start_s, slow.period.end_s + min(float(slow.delay_s[-1]), 2 * slow.median_s))
     return Symptom(sign, period, slow.cite(), link=link, is_directed=is_directed, delay_s=total_s, usual_s=usual_s)
 
 

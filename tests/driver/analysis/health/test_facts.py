@@ -2,9 +2,15 @@
 
 import re
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from raftmon.driver.analysis.health.columns.series import Interval
+from raftmon.driver.analysis.health.explanation.side_effects import drop_side_effects
+from raftmon.driver.analysis.health.explanation.trouble import Trouble
+from raftmon.driver.analysis.health.symptoms.signs import Sign
+from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.cli import main
 from raftmon.monitor.packets.capture_reader import read_capture
 
@@ -89,3 +95,13 @@ def test_the_removal_of_the_leader_is_the_cause_of_its_election(explain_json):
     (incident,) = diagnosis["incidents"]
     assert (incident["causes"], incident["phases"][0]["kind"]) == (["m5 (removed member)"], "election-timeout")
     assert not any(each["ongoing"] or "add it" in each["advice"] for each in diagnosis["findings"])
+
+
+@pytest.mark.parametrize(("peer", "kept"), [("m2", 1), ("m3", 2)])
+def test_a_trouble_of_one_link_of_the_capturing_member_explains_nothing_on_another(peer, kept):
+    def make_trouble(sign, other):
+        symptom = Symptom(sign, Interval(3, 13), member="m1", link=(other, "m1"))
+        return Trouble(causes=sign.causes, members=("m1",), period=symptom.period, symptom=symptom, peers=(other,))
+
+    troubles = [make_trouble(Sign.REFUSES_WHILE_RUNNING, "m2"), make_trouble(Sign.BLACKOUT, peer)]
+    assert len(drop_side_effects(SimpleNamespace(capture_point="m1", is_from_monitor=False), troubles)) == kept
