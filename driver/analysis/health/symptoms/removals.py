@@ -8,6 +8,7 @@ from dataclasses import replace
 import numpy as np
 
 from raftmon.driver.analysis.health.columns.series import Interval, merge_series
+from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.connections import find_rejections
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
@@ -75,10 +76,19 @@ def _list_last_calls_s(traffic: PeerTraffic, member: str) -> Iterator[float]:
             last = traffic.links[link].during(onset)
             dials = last[last.is_dial]
             is_running = not traffic.signs_of_life[link[0]].find_gaps(gap, KEEPALIVE_S)
+            is_running = is_running and not _refuses(traffic, link, onset)  # else it closed them because it restarted
             has_ended = np.any(last.is_dial | last.has(FIN))
             if is_running and has_ended and np.all(np.minimum(dials.acked_s, dials.reset_s) < onset.end_s):
                 yield gap.start_s
                 break
+
+
+def _refuses(traffic: PeerTraffic, link: Link, period: Interval) -> bool:
+    """Whether the port of a link's source refuses a connection of the target."""
+    if link[::-1] not in traffic.links:
+        return False
+    received = traffic.links[link[::-1]].during(period)
+    return bool(np.any(received.is_dial & np.isinf(received.acked_s) & np.isfinite(received.reset_s)))
 
 
 def end_at_removals(traffic: PeerTraffic, symptoms: list[Symptom]) -> Iterator[Symptom]:

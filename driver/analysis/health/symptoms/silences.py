@@ -104,7 +104,9 @@ def _divide_at_exit(traffic: PeerTraffic, member: str, gap: Interval) -> Iterato
     down = _end_at_restart(traffic, member, Interval(max(gap.start_s, closed.period.start_s), gap.end_s))
     if refusal := _find_refusal(traffic, member, down):
         yield replace(refusal, sign=Sign.REFUSES_AFTER_EXIT, proof=closed.first_packet)
-    elif gap.start_s > traffic.period.start_s and _shows_exit(traffic, member, closed, down):
+    elif gap.start_s == traffic.period.start_s:  # the process was never seen running, so only its silence is known
+        yield from _divide_at_outages(traffic, member, down)
+    elif _shows_exit(traffic, member, closed, down):
         yield Symptom(Sign.SILENCE_AFTER_EXIT, down, closed.cite(), member=member)
 
 
@@ -186,7 +188,9 @@ def _classify_by_kernel(traffic: PeerTraffic, member: str, gap: Interval) -> Ite
         yield replace(refusal, sign=Sign.REFUSES_WITHOUT_EXIT) if was_heard else refusal
     elif gap.length_s < traffic.silence_s or _waits_to_serve(traffic, member, gap):
         return
-    elif ignored := _select_ignored(traffic, member, gap):
+    elif (ignored := _select_ignored(traffic, member, gap)) and not _is_unasked(traffic, member, gap):
+        if _waits_for_probe(traffic, member, gap):
+            return
         is_same_process = gap.start_s == traffic.period.start_s or _keeps_a_connection(traffic, member, gap)
         if is_same_process or not traffic.is_etcd:  # a new one listens for a while before it responds
             yield Symptom(Sign.SILENCE, gap, ignored.cite(), member=member)
@@ -207,6 +211,22 @@ def _waits_to_serve(traffic: PeerTraffic, member: str, gap: Interval) -> bool:
     streams = traffic.list_own_streams(member)
     has_served = any(each.data.period.start_s <= gap.start_s + MOMENT_S for each in streams)
     return traffic.is_etcd and gap.start_s > traffic.period.start_s + KEEPALIVE_S and not has_served
+
+
+def _is_unasked(traffic: PeerTraffic, member: str, gap: Interval) -> bool:
+    """Whether neither a peer nor the capturing member sent anything for most of a silence. The host may be off then."""
+    here = traffic.capture_point
+    if here is None or here == member:
+        return False
+    unheard = traffic.packets[member].find_gaps(gap, max(gap.length_s / 2, traffic.silence_s))
+    return any(traffic.signs_of_life[here].find_gaps(each, each.length_s / 2) for each in unheard)
+
+
+def _waits_for_probe(traffic: PeerTraffic, member: str, gap: Interval) -> bool:
+    """Whether a member of etcd has no stream for its keepalives, as after an outage. Then only probes make it write."""
+    before = Interval(gap.start_s - KEEPALIVE_S, gap.start_s + MOMENT_S)
+    has_stream = any(each.data.during(before) for each in traffic.list_own_streams(member))
+    return traffic.is_etcd and before.start_s > traffic.period.start_s and gap.length_s < RETRY_S and not has_stream
 
 
 def _find_refusal(traffic: PeerTraffic, member: str, gap: Interval) -> Symptom | None:

@@ -203,6 +203,15 @@ def _judge_grounds(sight: Sight, claim: Claim, member: str, peer: str | None) ->
         yield Fault.ENDED
     elif claim.span.start_s < min(widen(trouble).start_s for trouble in grounds) - _TOLERANCE_S:
         yield Fault.PERIOD
+    elif _hides_a_death(sight, claim, member):
+        yield Fault.CAUSE
+
+
+def _hides_a_death(sight: Sight, claim: Claim, member: str) -> bool:
+    """Whether a member is called paused or slow, which is true before and after a long time without a process."""
+    is_of_process = set(claim.causes) <= _OF_MEMBERS.keys() - {"dead", "removed-member"}
+    deaths = sight.truth.select([(member,)], GONE)
+    return is_of_process and any(death.span.overlap_s(claim.span) > RECOVERY_S for death in deaths)
 
 
 def _mistakes_direction(sight: Sight, claim: Claim) -> bool:

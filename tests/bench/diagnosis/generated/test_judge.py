@@ -83,6 +83,9 @@ PLANTED = {  # the troubles, a right answer, a wrong one, and its faults
         ALL_DOWN, answer(finding("n1", "dead", 5, 11)), answer(finding("n1", "unreachable", 5, 11)), {Fault.CAUSE}),
     "a death for a firewall": (
         between("n1", "n3", Kind.REJECTING), answer(finding("n3", "dead refused")), answer(IS_DEAD), {Fault.CAUSE}),
+    "a death between two pauses": (
+        of("n3", Kind.PAUSED, 4, 5) + RESTARTED + of("n3", Kind.PAUSED, 10, 11), answer(WAS_DEAD),
+        answer(finding("n3", "paused", 4, 11)), {Fault.CAUSE}),
     "a cause that never occurs": (DEAD, answer(IS_DEAD), answer(finding("n3", "certificate")), {Fault.CAUSE}),
     "a list of guesses": (DEAD, answer(IS_DEAD), answer(finding("n3", "dead paused refused mtu")), {Fault.CAUSE}),
     "the other direction": (ONE_WAY, answer(LOSS), answer(LOSS | {"link": ["n3", "n1"]}), {Fault.CAUSE}),
