@@ -138,7 +138,7 @@ def _bin_packets(clusters: list[PeerTraffic], notes: list[str]) -> dict[str, Any
             for name, weight in weights.items()
         }
 
-    shorten = traffic.network.roster.names.shorten
+    shorten = traffic.shorten
     links = [
         {"source": shorten(source), "target": shorten(target), "packets": len(segments), **count(segments)}
         for (source, target), segments in sort_numerically(sent.items())

@@ -13,7 +13,6 @@ import numpy as np
 
 from raftmon.driver.analysis.health.columns.payloads import (
     Content,
-    FirstSighting,
     classify_payloads,
     read_age_s,
     read_learners,
@@ -92,7 +91,7 @@ class HeaderReader:
 
     def __init__(self, zero_ns: int) -> None:
         self.learners: dict[str, float] = {}  # hexadecimal member ID -> when a member list first named it a learner
-        self.peer_urls: dict[tuple[int, str], FirstSighting] = {}  # by the code of a host, and the URLs that it states
+        self.peer_urls: dict[tuple[int, str], int] = {}  # (code of a host, URLs that it states) -> the first packet
         self._zero_ns = zero_ns
         self._alias_of: dict[bytes, int] = {}  # IPv6 addresses get numbers in 0.0.0.0/8, which no host has
         self._aliased: list[bytes] = []
@@ -148,8 +147,7 @@ class HeaderReader:
                 self.learners.setdefault(ident, float(time_s[row]))
         for row in np.flatnonzero(content == Content.HTTP_REQUEST):
             if urls := read_peer_urls(batch[row]):
-                sighting = FirstSighting(float(time_s[row]), batch[row].number)
-                self.peer_urls.setdefault((int(raw["source"][row]) << 16, urls), sighting)
+                self.peer_urls.setdefault((int(raw["source"][row]) << 16, urls), batch[row].number)
 
         headers = Headers(
             time_s=time_s,

@@ -6,7 +6,6 @@ import contextlib
 import re
 from datetime import datetime
 from enum import IntEnum
-from typing import NamedTuple
 
 import numpy as np
 
@@ -29,13 +28,6 @@ class Content(IntEnum):
     HTTP_REQUEST = 30
     HTTP_RESPONSE = 31
     NO_ROUTE = 40  # not a packet of the connection, but an ICMP error that quotes one
-
-
-class FirstSighting(NamedTuple):
-    """When something was first seen."""
-
-    time_s: float
-    packet: int
 
 
 def classify_payloads(first_word: Column, size: Column) -> Column:

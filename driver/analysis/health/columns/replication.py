@@ -9,13 +9,7 @@ from functools import cached_property
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import (
-    Column,
-    Interval,
-    Series,
-    find_first_reaching,
-    group_rows,
-)
+from raftmon.driver.analysis.health.columns.series import Column, Interval, Series, group_rows
 
 _APPEND, _HEARTBEAT, _APPEND_RESPONSE, _HEARTBEAT_RESPONSE = range(4)
 _LINKS = "SELECT DISTINCT source, target FROM messages WHERE source != target"
@@ -61,7 +55,7 @@ class Replication:
 
     def find_ack_times(self, indexes: Column) -> Column:
         """Return when the follower acknowledged each entry, or infinity."""
-        return find_first_reaching(self.responses.time_s, self.responses.index, indexes)
+        return merge_progress([(self.responses, self.responses.index)]).find_times(indexes)
 
 
 @dataclass(frozen=True)

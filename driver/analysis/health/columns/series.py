@@ -13,13 +13,7 @@ Column = NDArray[Any]
 
 # Quantiles
 FLOOR = 0.02  # the minimum, without outliers
-FIRST_DECILE = 0.1
-FIRST_QUINTILE = 0.2
-LOWER_QUARTILE = 0.25
 MEDIAN = 0.5
-UPPER_QUARTILE = 0.75
-LAST_QUINTILE = 0.8
-LAST_DECILE = 0.9
 
 
 class Interval(NamedTuple):
@@ -223,9 +217,3 @@ def group_rows(keys: Column) -> Iterator[tuple[int, Column]]:
     for rows in np.split(order, np.flatnonzero(np.diff(keys[order])) + 1):
         if len(rows):
             yield int(keys[rows[0]]), rows
-
-
-def find_first_reaching(times_s: Column, values: Column, wanted: Column) -> Column:
-    """Return for each wanted value the first time at which ``values`` had reached it, or infinity."""
-    reached: Column = np.append(times_s, np.inf)[np.maximum.accumulate(values).searchsorted(wanted)]
-    return reached

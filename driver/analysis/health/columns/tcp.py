@@ -58,6 +58,11 @@ class Segments(Series):
         return np.asarray(self.flags & (SYN | ACK) == SYN)
 
     @property
+    def is_refused(self) -> Column:
+        """For each segment, whether it requests a connection that the target resets instead of accepting it."""
+        return np.asarray(self.is_dial & np.isinf(self.acked_s) & np.isfinite(self.reset_s))
+
+    @property
     def is_new_data(self) -> Column:
         """For each segment, whether it carries data and is not a retransmission."""
         return np.asarray(self.is_new & (self.size > 0))

@@ -9,13 +9,12 @@ from raftmon.driver.analysis.health.causes import Cause, CauseRole
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.sizes import find_held_packets, find_least_delay_s
 from raftmon.driver.analysis.health.explanation.trouble import TroubleOrigin
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
-from raftmon.driver.analysis.health.visibility.sight import Sight
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.analysis.health.visibility.timing import STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.monitor.raft.treatment import RuleEffect
+from raftmon.setup.util.events import RunStarted
 from raftmon.setup.util.mechanisms import Mechanism
 
 _AFTERMATH_NS = 2_000_000_000
@@ -43,7 +42,7 @@ def choose_causes(traffic: PeerTraffic, symptom: Symptom) -> Symptom:
 
 
 def _has_kept_running(traffic: PeerTraffic, symptom: Symptom) -> bool:
-    if Sight.PROCESS_LOG not in traffic.sight:
+    if not traffic.run.log.select(RunStarted):  # only a run notes when its nodes are down
         return False
     own = (halt for halt in traffic.run.log.downtimes if halt.node == symptom.member)
     return all(traffic.to_period(halt.start_ns, halt.stop_ns).overlap_s(symptom.period) < -STALL_S for halt in own)
@@ -59,10 +58,8 @@ def find_injections(traffic: PeerTraffic, symptom: Symptom, members: Set[str], p
     fitting = [each for each in traffic.run.injections if each.delay_s is None or each.delay_s >= least_s]
     if mechanisms and symptom.link:
         fitting = [each for each in fitting if each.kills or not each.spares(symptom.link)]
-        is_measured = (
-            traffic.is_from_monitor and mechanisms & _ON_PACKETS and least_s and symptom.sign is not Sign.LOGGED_CUT
-        )
-        if fitting and is_measured and not find_held_packets(traffic, symptom):
+        is_measured = traffic.is_from_monitor and least_s and symptom.sign is not Sign.LOGGED_CUT
+        if fitting and is_measured and mechanisms & _ON_PACKETS and not find_held_packets(traffic, symptom):
             fitting = [each for each in fitting if not each.mechanisms or not each.mechanisms <= _ON_PACKETS]
 
     found = select_injections(fitting, members, *traffic.to_ns(period), mechanisms)
@@ -73,9 +70,8 @@ def find_injections(traffic: PeerTraffic, symptom: Symptom, members: Set[str], p
             return select_injections(fitting, traffic.members, *traffic.to_ns(stall), (Mechanism.LOSS,))
     if not found and symptom.causes[0] is Cause.ELECTIONS:  # a member campaigns in vain if the others are silent
         onset = Interval(period.start_s, period.start_s)
-        return select_injections(
-            fitting, traffic.members, *traffic.to_ns(onset), (Mechanism.KILL, Mechanism.PAUSE, Mechanism.LOSS)
-        )
+        silencing = (Mechanism.KILL, Mechanism.PAUSE, Mechanism.LOSS)
+        return select_injections(fitting, traffic.members, *traffic.to_ns(onset), silencing)
     return found
 
 
@@ -91,9 +87,8 @@ def find_origin(traffic: PeerTraffic, symptom: Symptom) -> TroubleOrigin:
     if symptom.loss == 1 and 0 < run.monitor_delay_s < symptom.period.length_s / 2:
         return TroubleOrigin.CLUSTER  # a disturbed monitor is late or loses some packets, but it does not lose all
     was_prompt = 0 < run.monitor_delay_s < find_least_delay_s(symptom)
-    return (
-        TroubleOrigin.MONITOR if run.disturbances or (run.is_own_cluster and not was_prompt) else TroubleOrigin.CLUSTER
-    )
+    is_suspect = run.disturbances or (run.is_own_cluster and not was_prompt)
+    return TroubleOrigin.MONITOR if is_suspect else TroubleOrigin.CLUSTER
 
 
 def select_injections(

@@ -15,12 +15,10 @@ from raftmon.driver.analysis.health.explanation.repeats import find_repeats
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.explanation.troubles import explain_symptoms
 from raftmon.driver.analysis.health.record import ClusterHealth
-from raftmon.driver.analysis.health.symptoms.removals import LEAVING, end_at_removals
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
-from raftmon.driver.analysis.health.visibility.sight import Sight
+from raftmon.driver.analysis.health.symptoms.membership import LEAVING, end_at_removals
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.incidents import Incident, PhaseKind
 from raftmon.setup.util.numeric_order import sort_numerically
@@ -73,7 +71,7 @@ def assess(traffic: PeerTraffic, symptoms: list[Symptom]) -> Assessment:
     ]
     former = {each.former_name for each in symptoms}
     absent = {each.member for each in symptoms if each.sign is Sign.ABSENT}
-    members = sort_numerically(set(map(traffic.network.roster.names.shorten, {*traffic.members, *absent} - former)))
+    members = sort_numerically(set(map(traffic.shorten, {*traffic.members, *absent} - former)))
 
     leaderless = (each for each in symptoms if Cause.NO_LEADER in each.sign.causes)
     losses = filter(None, (_find_lost_quorum(traffic, each, troubles, len(members)) for each in leaderless))
@@ -118,8 +116,7 @@ def _find_lost_quorum(
     """Return a period without a leader as a lost quorum. None if it was a failover, or one member's trouble."""
     gap = leaderless.period
     during = [each for each in troubles if each.period.overlap_s(gap) >= min(gap.length_s / 2, KEEPALIVE_S)]
-    shorten = traffic.network.roster.names.shorten
-    silent = {shorten(member) for each in during if each.silences for member in each.members}
+    silent = {traffic.shorten(member) for each in during if each.silences for member in each.members}
     left = size - len(silent)
     is_lasting = gap.length_s >= RETRY_S or gap == traffic.period
 
@@ -128,7 +125,7 @@ def _find_lost_quorum(
         is_lost = left <= size // 2 or is_general or (is_lasting and bool(during))
     else:  # the members that are out of sight may have a leader, if they are a majority
         halted = {each.member for each in during if each.cause in (Cause.DEAD, Cause.PAUSED)}
-        without_leader = set(map(shorten, halted | leaderless.ends if is_lasting else halted))
+        without_leader = set(map(traffic.shorten, halted | leaderless.ends if is_lasting else halted))
         is_lost = size - len(without_leader) <= size // 2
     return LostQuorum(gap, max(left, 0)) if is_lost else None
 

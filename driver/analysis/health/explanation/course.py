@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
+from enum import Enum, auto
+
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval
-from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse
-from raftmon.driver.analysis.health.symptoms.signs import SILENCES, Sign
+from raftmon.driver.analysis.health.explanation.trouble import Trouble
+from raftmon.driver.analysis.health.symptoms.symptom import SILENCES, Sign
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, PROMPT_S, RELAPSE_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _EXACT = (*SILENCES, Sign.MOST_PEERS_UNHEARD)
+
+
+class TroubleCourse(Enum):
+    """How a trouble stands when the recording ends."""
+
+    ONGOING = auto()
+    OVER = auto()
+    UNCERTAIN = auto()  # its signs have stopped, but may come back
 
 
 def _has_recovered(traffic: PeerTraffic, trouble: Trouble) -> bool:
@@ -24,9 +34,8 @@ def _has_recovered(traffic: PeerTraffic, trouble: Trouble) -> bool:
 
     silent_since_s = min((start_s + end_s) / 2, end_s - STALL_S / 2)
     were_silent = all(traffic.find_next_reply_s(each, silent_since_s) >= end_s - PROMPT_S for each in trouble.members)
-    return were_silent and all(
-        traffic.find_next_reply_s(each, end_s) <= traffic.period.end_s for each in trouble.members
-    )
+    have_replied = all(traffic.find_next_reply_s(each, end_s) <= traffic.period.end_s for each in trouble.members)
+    return were_silent and have_replied
 
 
 def find_course(traffic: PeerTraffic, trouble: Trouble) -> TroubleCourse:

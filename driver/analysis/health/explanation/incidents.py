@@ -42,10 +42,9 @@ def find_incidents(traffic: PeerTraffic, troubles: list[Trouble], *, has_lost_qu
         capture=traffic.recording.capture,
     )
     investigation = Investigation(account, read_packets(account, traffic.database), traffic.database)
-    shorten = traffic.network.roster.names.shorten
     outages = _list_outages(traffic, troubles, raft.tenures, sees_all=has_lost_quorum or not traffic.capture_point)
     incidents = map(investigation.explain, outages)
-    return order_incidents(replace(each, node=each.node and shorten(each.node)) for each in incidents)
+    return order_incidents(replace(each, node=each.node and traffic.shorten(each.node)) for each in incidents)
 
 
 def _list_outages(
@@ -112,10 +111,8 @@ def _to_fault(traffic: PeerTraffic, trouble: Trouble) -> FaultRecord:
         if 0 < start_s - silence.start_s <= RETRY_S:
             start_s = silence.start_s
     start_ns, stop_ns = traffic.to_ns(Interval(start_s, end_s))
-    if (
-        traffic.period.end_s - end_s <= RETRY_S
-        and traffic.find_next_reply_s(trouble.member, end_s) > traffic.period.end_s
-    ):
+    has_recovered = traffic.find_next_reply_s(trouble.member, end_s) <= traffic.period.end_s
+    if traffic.period.end_s - end_s <= RETRY_S and not has_recovered:
         stop_ns = NEVER
     names = ", ".join(sort_numerically(trouble.list_places(traffic)))
     name = f"{names} ({' or '.join(cause.traits.label for cause in trouble.causes)})"

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
 from raftmon.driver.analysis.health.columns.series import Interval
-from raftmon.driver.analysis.health.explanation.by_time import ByTime
-from raftmon.driver.analysis.health.explanation.trouble import Trouble
+from raftmon.driver.analysis.health.explanation.trouble import ByTime, Trouble
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, PROMPT_S
 
 _STANDSTILL = -1  # raftmon stopped the whole cluster
@@ -38,9 +37,8 @@ def _find_tier(trouble: Trouble, roots: ByTime[Trouble]) -> int:
     ]
     if trouble.cause is Cause.NO_LEADER and trouble.injections:
         return _STANDSTILL
-    if trouble.cause is Cause.SNAPSHOT and any(
-        root.period.start_s < period.start_s - KEEPALIVE_S for root in underlying
-    ):
+    has_earlier_trouble = any(root.period.start_s < period.start_s - KEEPALIVE_S for root in underlying)
+    if trouble.cause is Cause.SNAPSHOT and has_earlier_trouble:
         return _TIERS[CauseRole.EFFECT]  # it needs the snapshot because of its earlier trouble
     if trouble.cause is Cause.ELECTIONS and not underlying:
         at_start = roots.find(Interval(period.start_s, period.start_s))

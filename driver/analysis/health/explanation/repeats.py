@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
 from raftmon.driver.analysis.health.columns.series import Interval
-from raftmon.driver.analysis.health.explanation.course import find_course
-from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse
+from raftmon.driver.analysis.health.explanation.course import TroubleCourse, find_course
+from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.storage.incidents import Incident, PhaseKind
 from raftmon.setup.util.events import NodeDied

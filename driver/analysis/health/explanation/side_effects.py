@@ -7,10 +7,9 @@ from dataclasses import replace
 
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
 from raftmon.driver.analysis.health.columns.series import Interval, to_delays
-from raftmon.driver.analysis.health.explanation.by_time import ByTime
 from raftmon.driver.analysis.health.explanation.sizes import find_least_delay_s, is_due_to_held_messages
-from raftmon.driver.analysis.health.explanation.trouble import Trouble
-from raftmon.driver.analysis.health.symptoms.signs import SILENCES, Sign
+from raftmon.driver.analysis.health.explanation.trouble import ByTime, Trouble
+from raftmon.driver.analysis.health.symptoms.symptom import SILENCES, Sign
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S, START_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 

@@ -6,8 +6,7 @@ import numpy as np
 
 from raftmon.driver.analysis.health.columns.series import Delays, Interval
 from raftmon.driver.analysis.health.columns.tcp import Segments
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.analysis.health.visibility.holds import measure_packet_holds
 from raftmon.driver.analysis.health.visibility.timing import RECURRENCE_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum, auto
+from typing import Generic, TypeVar
 
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.quantities import enumerate_nodes
 from raftmon.driver.storage.fault_record import FaultRecord
 
+_Record = TypeVar("_Record", Symptom, "Trouble")
+_BUCKET_S = 30.0
 _OF_A_PATH = (
     Cause.SLOW_LINK,
     Cause.NARROW_LINK,
@@ -33,14 +37,6 @@ class TroubleOrigin(Enum):
     INJECTION = auto()
     MONITOR = auto()  # it was late enough for this
     MACHINE = auto()  # the nodes of a run share its CPUs
-
-
-class TroubleCourse(Enum):
-    """How a trouble stands when the recording ends."""
-
-    ONGOING = auto()
-    OVER = auto()
-    UNCERTAIN = auto()  # its signs have stopped, but may come back
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
@@ -80,11 +76,33 @@ class Trouble:
 
     def list_places(self, traffic: PeerTraffic) -> list[str]:
         """Return its members, or the links of the capturing member."""
-        shorten = traffic.network.roster.names.shorten
         if self.is_of_own_links(traffic):
-            member, *peers = map(shorten, (self.member, *self.peers))
+            member, *peers = map(traffic.shorten, (self.member, *self.peers))
             if len(peers) == 1:
                 return [f"the link between {enumerate_nodes((member, *peers))}"]
             if self.symptom.sign is not Sign.NOTHING_LEAVES:
                 return [f"the links of {member} with {enumerate_nodes(peers)}"]
-        return list(map(shorten, self.members))
+        return list(map(traffic.shorten, self.members))
+
+
+class ByTime(Generic[_Record]):
+    """Finds the symptoms or troubles near a period, so that a long recording takes no quadratic time."""
+
+    def __init__(self, records: Iterable[_Record] = ()) -> None:
+        self._buckets: dict[int, list[_Record]] = defaultdict(list)
+        for record in records:
+            self.add(record)
+
+    def add(self, record: _Record) -> None:
+        """Add a record."""
+        for bucket in _list_buckets(record.period):
+            self._buckets[bucket].append(record)
+
+    def find(self, period: Interval) -> list[_Record]:
+        """Return the records that touch a period."""
+        near = dict.fromkeys(each for bucket in _list_buckets(period) for each in self._buckets.get(bucket, ()))
+        return [each for each in near if each.period.overlap_s(period) >= 0]
+
+
+def _list_buckets(period: Interval) -> range:
+    return range(int(period.start_s // _BUCKET_S), int(period.end_s // _BUCKET_S) + 1)

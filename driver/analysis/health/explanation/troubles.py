@@ -9,23 +9,20 @@ from dataclasses import replace
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval, merge_series
 from raftmon.driver.analysis.health.explanation.attribution import choose_causes, find_injections, find_origin
-from raftmon.driver.analysis.health.explanation.by_time import ByTime
 from raftmon.driver.analysis.health.explanation.patterns import join_patterns
 from raftmon.driver.analysis.health.explanation.ranking import rank_troubles
 from raftmon.driver.analysis.health.explanation.side_effects import drop_side_effects
-from raftmon.driver.analysis.health.explanation.slow_monitor import blame_slow_monitor
-from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleOrigin
+from raftmon.driver.analysis.health.explanation.trouble import ByTime, Trouble, TroubleOrigin
 from raftmon.driver.analysis.health.members.roster import UNKNOWN_PEER
-from raftmon.driver.analysis.health.symptoms.debts import Debt
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
-from raftmon.driver.analysis.health.symptoms.waits import Holdup, Waits
-from raftmon.driver.analysis.health.visibility.timing import PROMPT_S, RETRY_S, STALL_S
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.symptoms.waits import Awaited, Holdup, Waits
+from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, PROMPT_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.messages.arrivals import find_first_crossing_ns
 from raftmon.setup.util.events import NodeDied
 from raftmon.setup.util.numeric_order import sort_numerically
 
+_STEADY_TICKS_PER_S = 4  # more than keepalives and probes cause
 _TOGETHER = {
     Sign.NO_ROUTE: Sign.MOST_PEERS_UNHEARD,
     Sign.PEER_UNHEARD: Sign.MOST_PEERS_UNHEARD,
@@ -37,9 +34,8 @@ _TOGETHER = {
 
 def explain_symptoms(traffic: PeerTraffic, symptoms: list[Symptom]) -> list[Trouble]:
     """Return one trouble for each cause, without its side effects, and the most important first."""
-    explicable = [
-        choose_causes(traffic, each) for each in _join_at_capture_point(traffic, symptoms) if each.sign.causes
-    ]
+    placed = _join_at_capture_point(traffic, symptoms)
+    explicable = [choose_causes(traffic, each) for each in placed if each.sign.causes]
 
     everything = ByTime(explicable)
     alike: dict[tuple[str, Cause], list[Symptom]] = defaultdict(list)
@@ -53,7 +49,6 @@ def explain_symptoms(traffic: PeerTraffic, symptoms: list[Symptom]) -> list[Trou
         for period, parts in _split_into_episodes(traffic, own):
             troubles.append(_make_trouble(traffic, member, period, parts))
     troubles = join_patterns(traffic, drop_side_effects(traffic, troubles))
-    troubles = blame_slow_monitor(traffic, troubles)
     troubles = [_add_silence(traffic, each, waits.get(each.member)) for each in troubles]
     return rank_troubles([_end_with_contact(traffic, each) for each in troubles])
 
@@ -65,18 +60,18 @@ def _join_at_capture_point(traffic: PeerTraffic, symptoms: list[Symptom]) -> Ite
     for symptom in symptoms:
         if here and symptom in of_peers and (symptom.sign, symptom.period) != (Sign.NO_ROUTE, traffic.period):
             sign = _TOGETHER[symptom.sign]
-            alike = (
-                each
-                for each in of_peers
-                if _TOGETHER[each.sign] is sign and traffic.coincide(each.period, symptom.period)
-            )
-            peers = tuple(sort_numerically({each.member for each in alike}))
-            if len(peers) > max((len(traffic.members) - 1) / 2, 1):
-                yield replace(
-                    symptom, sign=sign, member="", link=(here, symptom.member), is_directed=False, peers=peers
-                )
-                continue
+            alike = (each for each in of_peers if _TOGETHER[each.sign] is sign)
+            together = {each.member for each in alike if _coincide(traffic, each.period, symptom.period)}
+            if len(together) > max((len(traffic.members) - 1) / 2, 1):
+                link, peers = (here, symptom.member), tuple(sort_numerically(together))
+                symptom = replace(symptom, sign=sign, member="", link=link, is_directed=False, peers=peers)
         yield symptom
+
+
+def _coincide(traffic: PeerTraffic, one: Interval, other: Interval) -> bool:
+    """Whether two troubles began together and ended together, as far as keepalives and redials can show."""
+    both_last = (one.end_s >= traffic.period.end_s) == (other.end_s >= traffic.period.end_s)
+    return both_last and abs(one.start_s - other.start_s) < KEEPALIVE_S and abs(one.end_s - other.end_s) < RETRY_S
 
 
 def _add_silence(traffic: PeerTraffic, trouble: Trouble, waits: Waits | None) -> Trouble:
@@ -84,7 +79,9 @@ def _add_silence(traffic: PeerTraffic, trouble: Trouble, waits: Waits | None) ->
     if waits is None:
         return trouble
     start_s, end_s = trouble.period
-    waits = waits[(waits.debt == Debt.REPLY) & (waits.time_s < end_s) & (waits.ends.time_s >= end_s - PROMPT_S)][-1:]
+    waits = waits[(waits.awaited == Awaited.REPLY) & (waits.time_s < end_s) & (waits.ends.time_s >= end_s - PROMPT_S)][
+        -1:
+    ]
     if not waits:
         return trouble
 
@@ -128,7 +125,7 @@ def _choose_end(traffic: PeerTraffic, symptom: Symptom, everything: ByTime[Sympt
             member != UNKNOWN_PEER,
             member in dead and cause is Cause.UNREACHABLE,
             sum(member in pair for pair in similar),
-            not traffic.has_steady_peer(member, other, later_half),
+            not _has_steady_peer(traffic, member, other, later_half),
             member not in traffic.find_leaders(later_half),
             member == traffic.capture_point,
         )
@@ -136,12 +133,23 @@ def _choose_end(traffic: PeerTraffic, symptom: Symptom, everything: ByTime[Sympt
     return source if weigh(source, target) > weigh(target, source) else target
 
 
+def _has_steady_peer(traffic: PeerTraffic, member: str, other: str, period: Interval) -> bool:
+    """Whether a member exchanges heartbeats with a peer besides ``other``. With TLS, their rate shows that."""
+    for each in traffic.replications:
+        pair = (each.leader, each.follower)
+        if member in pair and other not in pair and each.responses.during(period):
+            return True
+    return not traffic.replications and any(
+        writes.during(period).count_ticks() >= _STEADY_TICKS_PER_S * period.length_s
+        for (source, target), writes in traffic.writes.items()
+        if target == member and source != other
+    )
+
+
 def _may_be_one(one: Interval, other: Interval) -> bool:
     """Whether the troubles of two links can be one. Signs on a quiet link are rare, so their periods may differ."""
-    return (
-        one.overlap_s(other) > -STALL_S
-        and max(abs(one.start_s - other.start_s), abs(one.end_s - other.end_s)) < RETRY_S
-    )
+    differ_s = max(abs(one.start_s - other.start_s), abs(one.end_s - other.end_s))
+    return one.overlap_s(other) > -STALL_S and differ_s < RETRY_S
 
 
 def _split_into_episodes(traffic: PeerTraffic, symptoms: list[Symptom]) -> Iterator[tuple[Interval, list[Symptom]]]:
@@ -150,9 +158,8 @@ def _split_into_episodes(traffic: PeerTraffic, symptoms: list[Symptom]) -> Itera
     for symptom in symptoms:
         for number, (period, parts) in reversed(list(enumerate(episodes))[-len(traffic.members) :]):
             is_same_place = any(each.ends >= symptom.ends or each.ends <= symptom.ends for each in parts)
-            if symptom.period.start_s <= period.end_s + STALL_S and (
-                is_same_place or traffic.is_from_monitor or _may_be_one(period, symptom.period)
-            ):
+            is_related = is_same_place or traffic.is_from_monitor or _may_be_one(period, symptom.period)
+            if is_related and symptom.period.start_s <= period.end_s + STALL_S:
                 episodes[number] = period.join(symptom.period), [*parts, symptom]
                 break
         else:

@@ -11,12 +11,7 @@ import numpy as np
 from raftmon.driver.analysis.health.columns.headers import HeaderReader, TcpEndpoint
 from raftmon.driver.analysis.health.columns.payloads import Content
 from raftmon.driver.analysis.health.columns.series import Column, Interval, Series
-from raftmon.driver.analysis.health.columns.tcp import (
-    Segments,
-    drop_translated_copies,
-    sort_into_flows,
-    trace_segments,
-)
+from raftmon.driver.analysis.health.columns.tcp import Segments, drop_translated_copies, sort_into_flows, trace_segments
 from raftmon.driver.analysis.health.members.connections import list_connections
 from raftmon.driver.analysis.health.members.names import KnownNames
 from raftmon.driver.analysis.health.members.roster import Link, Roster, identify_members

@@ -12,9 +12,8 @@ import numpy as np
 from raftmon.driver.analysis.health.columns.series import Interval, merge_series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import Link
-from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.silences import MIN_REFUSALS, find_exit, is_starting, select_delivered
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.analysis.health.visibility.timing import (
     DRAIN_S,
     KEEPALIVE_S,
@@ -56,9 +55,8 @@ def find_refusals(traffic: PeerTraffic) -> Iterator[Symptom]:
                 is_brief = period.length_s < START_S and period.end_s < traffic.period.end_s - PROMPT_S
                 closed = find_exit(traffic, member, period) if is_brief else None
                 sign = Sign.SHUTS_DOWN if closed else Sign.REFUSES_WHILE_RUNNING
-                symptom = Symptom(
-                    sign, period, refused.cite(), member=member, peers=link[:1], port=int(refused.port[0])
-                )
+                port = int(refused.port[0])
+                symptom = Symptom(sign, period, refused.cite(), member=member, peers=link[:1], port=port)
                 yield replace(symptom, link=None if closed else link, proof=(closed or alive).first_packet)
 
 
@@ -121,9 +119,7 @@ def _select_aborts(traffic: PeerTraffic, link: Link) -> Segments:
     received = traffic.links[link[::-1]]
     refused = received[received.is_dial & np.isinf(received.acked_s)]
     resets = resets[~np.isin(resets.flow ^ 1, refused.flow)]
-    is_down = refused.time_s.searchsorted(resets.time_s + STALL_S) > refused.time_s.searchsorted(
-        resets.time_s - STALL_S
-    )
+    is_down = refused.find_next_s(resets.time_s - STALL_S) < resets.time_s + STALL_S
 
     # A host that gave up on a stalled connection resets it when its packets arrive again.
     stalled = received[

@@ -5,36 +5,30 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from raftmon.driver.analysis.health.symptoms import (
-    bandwidth,
-    black_holes,
     connections,
     elections,
-    halts,
     handshakes,
     lag,
     latency,
     lateness,
     losses,
     membership,
-    removals,
     silences,
-    snapshots,
     statements,
 )
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
-from raftmon.driver.analysis.health.visibility.sight import Sight
-from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
 
 DETECTORS: dict[Callable[[PeerTraffic], Iterable[Symptom]], Sight] = {
-    halts.find_logged_downtimes: Sight.ANY,
-    halts.find_sender_cuts: Sight.ANY,
-    halts.find_logged_pauses: Sight.ANY,
+    statements.find_logged_downtimes: Sight.ANY,
+    statements.find_sender_cuts: Sight.ANY,
+    statements.find_logged_pauses: Sight.ANY,
     statements.find_alarms: Sight.ETCD,
     statements.find_encrypted_alarms: Sight.ETCD | Sight.TLS | Sight.TCPDUMP,
     statements.find_wrong_clocks: Sight.ETCD,
     statements.find_held_messages: Sight.ANY,
     silences.find_silences: Sight.BOTH_DIRECTIONS,
-    removals.find_removals: Sight.ANY,
+    membership.find_removals: Sight.ANY,
     membership.find_moved_members: Sight.ETCD | Sight.PAIRED,
     membership.find_absent_members: Sight.ANY,
     connections.find_refusals: Sight.ANY,
@@ -48,13 +42,13 @@ DETECTORS: dict[Callable[[PeerTraffic], Iterable[Symptom]], Sight] = {
     handshakes.find_unknown_callers: Sight.ETCD | Sight.TLS | Sight.PAIRED,
     losses.find_blackouts: Sight.ANY,
     losses.find_lossy_links: Sight.ANY,
-    black_holes.find_black_holes: Sight.BOTH_DIRECTIONS,
+    losses.find_black_holes: Sight.BOTH_DIRECTIONS,
     latency.find_slow_links: Sight.BOTH_DIRECTIONS,
-    bandwidth.find_narrow_links: Sight.BOTH_DIRECTIONS,
-    bandwidth.find_policed_links: Sight.BOTH_DIRECTIONS,
+    latency.find_narrow_links: Sight.BOTH_DIRECTIONS,
+    latency.find_policed_links: Sight.BOTH_DIRECTIONS,
     lateness.find_late_members: Sight.BOTH_DIRECTIONS,
-    snapshots.find_failed_snapshots: Sight.RESPONSE_TERMS,
-    snapshots.find_repeated_uploads: Sight.ETCD | Sight.TLS,
+    lag.find_failed_snapshots: Sight.RESPONSE_TERMS,
+    lag.find_repeated_uploads: Sight.ETCD | Sight.TLS,
     elections.find_rare_heartbeats: Sight.ETCD,
     elections.find_short_timeouts: Sight.ANY,
     elections.find_repeated_elections: Sight.ANY,

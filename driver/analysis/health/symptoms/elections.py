@@ -7,8 +7,7 @@ from collections.abc import Iterator
 import numpy as np
 
 from raftmon.driver.analysis.health.columns.series import MEDIAN, Citation, Interval, Series, merge_series, quantile
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.analysis.health.visibility.rhythm import Rhythm, measure_interval_s
 from raftmon.driver.analysis.health.visibility.timing import (
     HANDOVER_SHARE,
@@ -110,9 +109,8 @@ def _select_campaigns(traffic: PeerTraffic, rhythm: Rhythm, interval_s: float) -
         )
 
     sent = rhythm.replies
-    is_alone = (
-        sent.time_s - merge_series((sent, rhythm.requests)).find_previous_s(sent.time_s) > HANDOVER_SHARE * STALL_S
-    )
+    quiet_s = sent.time_s - merge_series((sent, rhythm.requests)).find_previous_s(sent.time_s)
+    is_alone = quiet_s > HANDOVER_SHARE * STALL_S
     is_ignored = rhythm.requests.find_next_s(sent.time_s) - sent.time_s > MOMENT_S / 2
     return sent[is_alone & is_ignored & (interval_s >= STALL_S)]
 

@@ -11,8 +11,7 @@ from raftmon.driver.analysis.health.columns.payloads import Content
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.members.roster import PAIR_S, Link
 from raftmon.driver.analysis.health.symptoms.attempts import Attempts, End, classify_attempts
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
@@ -68,14 +67,8 @@ def _classify_objections(traffic: PeerTraffic, objections: list[_Objection]) -> 
             sign = Sign.SERVER_CERTIFICATE_REJECTED if owner == link[1] else Sign.CLIENT_CERTIFICATE_REJECTED
             yield Symptom(sign, period, run.cite(), member=owner, link=link)
         elif is_general:
-            yield Symptom(
-                Sign.ALL_CERTIFICATES_REJECTED,
-                period,
-                run.cite(),
-                link=link,
-                is_directed=False,
-                others=tuple(traffic.members),
-            )
+            sign = Sign.ALL_CERTIFICATES_REJECTED
+            yield Symptom(sign, period, run.cite(), link=link, is_directed=False, others=tuple(traffic.members))
         else:
             yield Symptom(Sign.BOTH_CERTIFICATES_REJECTED, period, run.cite(), link=link, is_directed=False)
 
@@ -129,12 +122,8 @@ def find_unknown_callers(traffic: PeerTraffic) -> Iterator[Symptom]:
     A removed member asks for its two streams at once, exits at the response, and is started again.
     """
     for (member, peer), sent in traffic.links.items():
-        is_dialled = np.isin(traffic.links[peer, member].port, traffic.network.ports).any()
-        if (
-            is_dialled
-            or not sent.is_dial.any()
-            or any(each.data.period.length_s > STALL_S for each in traffic.streams[peer, member])
-        ):
+        is_served = any(each.data.period.length_s > STALL_S for each in traffic.streams[peer, member])
+        if is_served or traffic.is_dialled((peer, member)) or not sent.is_dial.any():
             continue
         attempts = classify_attempts(traffic, (member, peer))
         is_paired = np.diff(attempts.time_s, prepend=-np.inf) < PAIR_S

@@ -8,13 +8,12 @@ from typing import NamedTuple
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import FIRST_DECILE, LOWER_QUARTILE, Interval
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.members.roster import Link
-from raftmon.driver.analysis.health.symptoms.debts import Debt
+from raftmon.driver.analysis.health.symptoms.holdups import list_waits
 from raftmon.driver.analysis.health.symptoms.lag import classify_lag
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
-from raftmon.driver.analysis.health.symptoms.waits import Holdup, Waits, list_waits
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.symptoms.waits import Awaited, Holdup, Waits
 from raftmon.driver.analysis.health.visibility.timing import (
     BURST_S,
     DRAIN_S,
@@ -34,31 +33,31 @@ class _Stalls(NamedTuple):
     times: int
     within_s: float = RELAPSE_S
     share: float = 0.0
-    debts: tuple[Debt, ...] = tuple(Debt)
+    awaited: tuple[Awaited, ...] = tuple(Awaited)
 
 
 class _Slowness(NamedTuple):
     """A trouble: this share of one kind of waits has this length. Load delays only some."""
 
-    debts: tuple[Debt, ...]
+    awaited: tuple[Awaited, ...]
     least_s: float
     share: float
     times: int
     must_stand_out: bool = False  # a busy host delays all its members that much
 
 
-_WRITES = (Debt.ACK, Debt.COMMIT)
-_RESPONSES = (Debt.REPLY, Debt.ANSWER)
+_WRITES = (Awaited.ACK, Awaited.COMMIT)
+_RESPONSES = (Awaited.REPLY, Awaited.ANSWER)
 _STALLS = (
     # A CPU limit stalls a leader for less than its period of 100 ms, so that no heartbeat is missing.
-    _Stalls(0.04, times=20, within_s=STALL_S, share=0.35, debts=(Debt.COMMIT, Debt.ANSWER)),
+    _Stalls(0.04, times=20, within_s=STALL_S, share=0.35, awaited=(Awaited.COMMIT, Awaited.ANSWER)),
     _Stalls(0.1, times=10, within_s=RETRY_S, share=0.15),
     _Stalls(0.15, times=6, within_s=RETRY_S, share=0.15),
     _Stalls(0.45, times=3),
     _Stalls(0.7, times=2),
     _Stalls(STALL_S, times=1),
 )
-_SLOW_PROBES = _Slowness((Debt.PROBE,), NOTICEABLE_WAIT_S, share=0.45, times=4)
+_SLOW_PROBES = _Slowness((Awaited.PROBE,), NOTICEABLE_WAIT_S, share=0.45, times=4)
 _SLOW_UNDER_TLS = (_Slowness(_WRITES, NOTICEABLE_WAIT_S, share=0.7, times=8), _SLOW_PROBES)
 _SLOW_IF_DECODED = (
     _Slowness(_WRITES, 0.015, share=0.9, times=4),  # etcd's FAQ asks for less than 10 ms
@@ -75,7 +74,7 @@ def find_late_members(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the groups of waits that are troubles, and all noticeable waits as notes."""
     everyone = list_waits(traffic)
     for member, waits in everyone.items():
-        stalls = waits[waits.debt != Debt.ACK]  # a member that lags acknowledges late, but it keeps replying
+        stalls = waits[waits.awaited != Awaited.ACK]  # a member that lags acknowledges late, but it keeps replying
         yield from _find_own_waits(traffic, member, everyone)
         for number, peer in enumerate(traffic.members):
             yield from _find_other_waits(traffic, (peer, member), stalls[stalls.peer == number])
@@ -87,7 +86,7 @@ def _find_own_waits(traffic: PeerTraffic, member: str, everyone: Mapping[str, Wa
     """Yield the groups of waits for a member's disk or process."""
     waits = everyone[member]
     own = waits[waits.is_own]
-    late = _select_stalls(own[own.debt != Debt.ACK])
+    late = _select_stalls(own[own.awaited != Awaited.ACK])
     for limit in _SLOW_IF_DECODED if traffic.replications else _SLOW_UNDER_TLS:
         for slow in _select_slowness(waits, limit):
             if not limit.must_stand_out or _stands_out(member, slow, limit, everyone):
@@ -109,7 +108,7 @@ def _find_own_waits(traffic: PeerTraffic, member: str, everyone: Mapping[str, Wa
 
 def _find_other_waits(traffic: PeerTraffic, link: Link, waits: Waits) -> Iterator[Symptom]:
     """Yield the waits that were not up to the member. Step 4 drops those whose cause another detector has found."""
-    waits = waits[np.isin(waits.debt, (Debt.REPLY, Debt.HEARTBEAT))]
+    waits = waits[np.isin(waits.awaited, (Awaited.REPLY, Awaited.HEARTBEAT))]
     for group in _select_stalls(waits[waits.holdup == Holdup.NETWORK]).split(RELAPSE_S):
         symptom = Symptom(Sign.LATE_DELIVERIES, group.span, group.cite(), link=link, is_directed=False, waits=group)
         yield replace(symptom, delay_s=group.median_s)
@@ -122,21 +121,21 @@ def _select_stalls(waits: Waits) -> Waits:
     """Return the waits that are a trouble by one of ``_STALLS``."""
     runs = [waits[:0]]
     for limit in _STALLS:
-        is_long = (waits.delay_s >= limit.least_s) & np.isin(waits.debt, limit.debts)
+        is_long = (waits.delay_s >= limit.least_s) & np.isin(waits.awaited, limit.awaited)
         for run in waits[is_long].drop_repeats().split(limit.within_s):
             if len(run) >= limit.times and run.delay_s.sum() >= limit.share * run.period.length_s:
                 runs.append(run)
     return Waits.merge(runs).drop_repeats()
 
 
-def _select_kind(waits: Waits, debts: tuple[Debt, ...]) -> Waits:
+def _select_kind(waits: Waits, awaited: tuple[Awaited, ...]) -> Waits:
     """Return the waits of some kinds. Replies and answers count only if no write was pending."""
-    return waits[np.isin(waits.debt, debts) & ~(np.isin(waits.debt, _RESPONSES) & waits.is_writing)]
+    return waits[np.isin(waits.awaited, awaited) & ~(np.isin(waits.awaited, _RESPONSES) & waits.is_writing)]
 
 
 def _select_slowness(waits: Waits, limit: _Slowness) -> Iterator[Waits]:
     """Yield the slow waits of each period that reaches a limit. Several fast ones in a row end a period."""
-    waits = _select_kind(waits, limit.debts)
+    waits = _select_kind(waits, limit.awaited)
     is_slow = waits.is_own & (waits.delay_s >= limit.least_s)
     rows = np.arange(len(waits))
     fast_in_a_row = rows - np.maximum.accumulate(np.where(is_slow, rows, -1))
@@ -148,24 +147,26 @@ def _select_slowness(waits: Waits, limit: _Slowness) -> Iterator[Waits]:
 
 def _stands_out(member: str, slow: Waits, limit: _Slowness, everyone: Mapping[str, Waits]) -> bool:
     """Whether another follower was much faster."""
-    others = [_select_kind(waits.during(slow.span), limit.debts) for name, waits in everyone.items() if name != member]
+    others = [
+        _select_kind(waits.during(slow.span), limit.awaited) for name, waits in everyone.items() if name != member
+    ]
     others_s = min((each.quantile(1 - limit.share) for each in others if each), default=0.0)
-    return _CONTRAST * others_s < slow.quantile(FIRST_DECILE)
+    return _CONTRAST * others_s < slow.quantile(0.1)
 
 
 def _vote(group: Waits, meanwhile: Waits) -> Sign:
     """Name the disk or the process alone only if nearly all evidence is for one of them."""
-    stalls = meanwhile[meanwhile.is_own & (meanwhile.debt != Debt.ACK)]
+    stalls = meanwhile[meanwhile.is_own & (meanwhile.awaited != Awaited.ACK)]
     late = stalls[stalls.delay_s >= group.median_s / 2].drop_repeats()
     for_disk = int(np.count_nonzero(late.holdup == Holdup.DISK))
     for_process = int(np.count_nonzero(late.holdup == Holdup.PROCESS))
-    if group.is_writing.all() and _select_kind(meanwhile, _WRITES).quantile(FIRST_DECILE) >= group.median_s / _CONTRAST:
+    if group.is_writing.all() and _select_kind(meanwhile, _WRITES).quantile(0.1) >= group.median_s / _CONTRAST:
         # If every write is slow, any fast message is evidence.
-        idle = _select_kind(meanwhile, (*_RESPONSES, Debt.PROBE))
+        idle = _select_kind(meanwhile, (*_RESPONSES, Awaited.PROBE))
         for_disk += int(np.count_nonzero(idle.delay_s < group.median_s / _CONTRAST))
 
     # A process with a CPU limit also writes in the middle of a wait, when its next period begins. Its probes are late.
-    has_late_probes = stalls[stalls.debt == Debt.PROBE].quantile(1 - LOWER_QUARTILE) >= 2 * BURST_S
+    has_late_probes = stalls[stalls.awaited == Awaited.PROBE].quantile(0.75) >= 2 * BURST_S
     if for_disk >= max(_MIN_VOTES, _CONTRAST * for_process) and not has_late_probes:
         return Sign.STALLS_AT_WRITES
     if for_process >= max(_MIN_VOTES, _CONTRAST * for_disk):

@@ -16,9 +16,7 @@ from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Column, Interval, Series, merge_series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import UNKNOWN_PEER, Link
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
-from raftmon.driver.analysis.health.visibility.sight import Sight
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.analysis.health.visibility.timing import (
     BURST_S,
     DRAIN_S,
@@ -29,7 +27,7 @@ from raftmon.driver.analysis.health.visibility.timing import (
     STALL_S,
     START_S,
 )
-from raftmon.driver.analysis.health.visibility.traffic import STREAMS, PeerTraffic
+from raftmon.driver.analysis.health.visibility.traffic import STREAMS, PeerTraffic, Sight
 from raftmon.monitor.packets.view import FIN, RST, SYN
 
 MIN_REFUSALS = 3
@@ -232,7 +230,7 @@ def _waits_for_probe(traffic: PeerTraffic, member: str, gap: Interval) -> bool:
 def _find_refusal(traffic: PeerTraffic, member: str, gap: Interval) -> Symptom | None:
     """Return a silence in which the member's port refused a peer, and no connection with that peer worked."""
     for link, sent in _select_received(traffic, member, gap).items():
-        refused = sent[sent.is_dial & np.isinf(sent.acked_s) & np.isfinite(sent.reset_s)]
+        refused = sent[sent.is_refused]
         if len(refused) < MIN_REFUSALS or refused.period.length_s < STALL_S / 2:
             continue
         if not select_delivered(sent, refused.period):
@@ -265,6 +263,4 @@ def _select_ignored(traffic: PeerTraffic, member: str, gap: Interval) -> Series 
 
 def _can_reply(traffic: PeerTraffic, link: Link) -> bool:
     """Whether a link's target can write to its source at all. In etcd, the source must dial it for that."""
-    if not traffic.is_etcd or link[0] == UNKNOWN_PEER:
-        return True
-    return bool(np.isin(traffic.links[link].port, traffic.network.ports).any())
+    return not traffic.is_etcd or link[0] == UNKNOWN_PEER or traffic.is_dialled(link)

@@ -1,4 +1,4 @@
-"""Reports what servers and the monitor state themselves: alarms, clocks, and the messages that rules held back."""
+"""Reports what servers and raftmon state themselves: alarms, clocks, halts, and what rules held back."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from collections.abc import Iterator
 import numpy as np
 
 from raftmon.driver.analysis.health.columns.series import Delays, Interval
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.analysis.health.visibility.rhythm import select_appends
 from raftmon.driver.analysis.health.visibility.timing import PROMPT_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
@@ -94,8 +93,8 @@ def find_wrong_clocks(traffic: PeerTraffic) -> Iterator[Symptom]:
         behind_s = each.delay_s - usual_s
         if np.abs(behind_s).min() >= _CLOCK_LIMIT_S > np.ptp(behind_s):
             offset_s = typical_s[member] - usual_s
-            sign = Sign.CLOCK_BEHIND if offset_s > 0 else Sign.CLOCK_AHEAD
-            yield Symptom(sign, traffic.period, each.cite(), member=member, delay_s=abs(offset_s))
+            side = "behind" if offset_s > 0 else "ahead of"
+            yield Symptom(Sign.CLOCK, traffic.period, each.cite(), member=member, delay_s=abs(offset_s), stated=side)
 
 
 def find_held_messages(traffic: PeerTraffic) -> Iterator[Symptom]:
@@ -116,3 +115,36 @@ def find_held_messages(traffic: PeerTraffic) -> Iterator[Symptom]:
                     stated=kinds,
                     action=action,
                 )
+
+
+def find_logged_downtimes(traffic: PeerTraffic) -> Iterator[Symptom]:
+    """Yield the downtimes in a run's log. A node that stays down, and that no peer misses, has left the cluster."""
+    for halt in traffic.run.log.downtimes:
+        period = traffic.to_period(halt.signalled_ns, halt.stop_ns).clip(traffic.period)
+        if halt.node not in traffic.members or period.length_s <= 0:
+            continue
+        if halt.stop_ns is not None or _is_missed(traffic, halt.node, period):
+            yield Symptom(Sign.LOGGED_DOWNTIME, period, member=halt.node)
+
+
+def _is_missed(traffic: PeerTraffic, member: str, downtime: Interval) -> bool:
+    later = Interval(downtime.start_s + STALL_S, downtime.end_s)
+    received = (sent.during(later) for link, sent in traffic.links.items() if link[1] == member)
+    return any(sent.is_dial.any() for sent in received)
+
+
+def find_logged_pauses(traffic: PeerTraffic) -> Iterator[Symptom]:
+    """Yield the pauses in a run's log. If all members stand still, no packet shows them."""
+    for halt in traffic.run.log.pauses:
+        period = traffic.to_period(halt.start_ns, halt.stop_ns).clip(traffic.period)
+        if halt.node in traffic.members and period.length_s >= STALL_S:
+            yield Symptom(Sign.LOGGED_PAUSE, period, member=halt.node)
+
+
+def find_sender_cuts(traffic: PeerTraffic) -> Iterator[Symptom]:
+    """Yield the cuts at the sender. They leave no packet to see."""
+    for cut in traffic.run.log.sender_cuts:
+        period = traffic.to_period(cut.start_ns, cut.stop_ns).clip(traffic.period)
+        for link in traffic.links:
+            if "->".join(link) in cut.links and period.length_s >= STALL_S / 2:
+                yield Symptom(Sign.LOGGED_CUT, period, link=link, is_directed=False)

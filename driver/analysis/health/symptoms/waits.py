@@ -1,31 +1,43 @@
-"""The one list of waits: each of a member's debts, with what held it up. It works under TLS.
+"""Measures for how long a peer waited for a member's message. It works under TLS.
 
-A kernel acknowledges packets however busy its server is, so late TCP means the network. A member of etcd that waits
-for its disk still answers probes and sends keepalives. One that lacks CPU time is late with those too.
+A message falls due at a known time, such as a reply when its request has arrived. The wait lasts from then until the
+message is seen. ``holdups.py`` decides why it was late, and ``lateness.py`` if that matters.
 """
 
 from __future__ import annotations
 
-import itertools
-from dataclasses import dataclass, replace
+from collections.abc import Iterator
+from dataclasses import dataclass
 from enum import IntEnum, auto
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import FIRST_DECILE, Column, Delays, Interval, to_delays
+from raftmon.driver.analysis.health.columns.replication import Messages
+from raftmon.driver.analysis.health.columns.series import Column, Delays, Interval, Series, merge_series, quantile
 from raftmon.driver.analysis.health.members.roster import Link
-from raftmon.driver.analysis.health.symptoms.debts import Debt, Debts, measure_debts
-from raftmon.driver.analysis.health.visibility.timing import (
-    BURST_S,
-    CATCH_UP_S,
-    DRAIN_S,
-    KEEPALIVE_S,
-    MOMENT_S,
-    NOTICEABLE_WAIT_S,
-    RETRY_S,
-    STALL_S,
+from raftmon.driver.analysis.health.visibility.rhythm import (
+    EARLIEST_REPLY,
+    KEEPALIVE_EVERY_S,
+    Rhythm,
+    measure_interval_s,
 )
-from raftmon.driver.analysis.health.visibility.traffic import STREAMS, PeerTraffic
+from raftmon.driver.analysis.health.visibility.timing import BURST_S, HANDOVER_SHARE, MOMENT_S, RETRY_S
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
+
+_OVERDUE_BEATS = 1.5  # a heartbeat is missing after so many intervals
+_MIN_IGNORED = 6  # requests. Only etcd is known to answer each
+_PROBE_BYTES = range(91, 200)  # GET /raft/probing, with or without TLS
+
+
+class Awaited(IntEnum):
+    """What a peer waits for."""
+
+    REPLY = auto()  # of a follower: any reply to a heartbeat or an entry
+    ACK = auto()  # of a follower: the acknowledgement of an entry, after it has synced that
+    HEARTBEAT = auto()  # of a leader: any message within its heartbeat interval
+    COMMIT = auto()  # of a leader: its next message after it has sent and synced an entry
+    ANSWER = auto()  # of a leader: any message after a follower has forwarded a read or a write
+    PROBE = auto()  # of any member: the response to a probe, or a keepalive. Neither waits for the disk
 
 
 class Holdup(IntEnum):
@@ -39,9 +51,11 @@ class Holdup(IntEnum):
 
 
 @dataclass(frozen=True)
-class Waits(Debts):
-    """The debts of one member."""
+class Waits(Delays):
+    """The times until a member sent what a peer awaited, without the link's usual round trip."""
 
+    awaited: Column  # see ``Awaited``
+    is_writing: Column  # the member had an entry to sync
     peer: Column  # the member that waited, as an index of ``PeerTraffic.members``
     holdup: Column  # see ``Holdup``
 
@@ -52,106 +66,200 @@ class Waits(Debts):
 
     @property
     def has_led(self) -> bool:
-        """Whether the member owed any of these as the leader."""
-        return bool(np.isin(self.debt, (Debt.HEARTBEAT, Debt.COMMIT, Debt.ANSWER)).any())
+        """Whether any of these was for the member as the leader."""
+        return bool(np.isin(self.awaited, (Awaited.HEARTBEAT, Awaited.COMMIT, Awaited.ANSWER)).any())
 
     def drop_repeats(self) -> Waits:
         """Return one wait for each stall. A stall delays several messages, which then leave together."""
         added_s = np.diff(np.maximum.accumulate(self.ends.time_s), prepend=-np.inf)
-        return self[added_s > np.where(self.debt == Debt.ACK, BURST_S, self.delay_s / 4)]
+        return self[added_s > np.where(self.awaited == Awaited.ACK, BURST_S, self.delay_s / 4)]
 
 
-def list_waits(traffic: PeerTraffic) -> dict[str, Waits]:
-    """Return the waits for each member that is seen to lead or to follow."""
-    waits = {}
-    for member in sorted({name for each in traffic.rhythms for name in (each.leader, each.follower)}):
-        parts = []
-        for number, peer in enumerate(traffic.members):
-            if measured := measure_debts(traffic, (member, peer)):
-                debts = Debts.merge(measured)
-                debts = debts[~to_delays(sorted([*traffic.gaps, *traffic.freezes])).covers(debts)]
-                holdup = _classify_by_link(traffic, (member, peer), debts)
-                parts.append(Waits(**vars(debts), peer=np.full(len(debts), number, np.uint16), holdup=holdup))
-        if parts:
-            waits[member] = _classify_by_member(traffic, member, Waits.merge(parts))
-    return waits
+def measure_waits(traffic: PeerTraffic, link: Link) -> list[Waits]:
+    """Return the waits of a link's target for its source. Their ``peer`` and ``holdup`` are yet to be set."""
+    parts = []
+    for rhythm in traffic.rhythms:
+        if (rhythm.follower, rhythm.leader) == link and Sight.RESPONSE_TERMS in traffic.sight:
+            entries = _arrive(traffic, rhythm, rhythm.entries)
+            acks = _make_waits(Awaited.ACK, entries, _find_acks_s(traffic, rhythm, rhythm.entries), is_writing=True)
+            parts += [_measure_replies(traffic, rhythm), acks]
+        elif (rhythm.leader, rhythm.follower) == link and traffic.is_etcd and rhythm.replies:
+            parts += [_measure_heartbeats(traffic, rhythm), _measure_commits(traffic, rhythm)]
+            parts.append(_measure_answers(traffic, rhythm))
+    if traffic.is_etcd and link in traffic.links:
+        parts += [_measure_probes(traffic, link), *_measure_keepalives(traffic, link)]
+    return parts
 
 
-def _classify_by_link(traffic: PeerTraffic, link: Link, debts: Debts) -> Column:
-    """Return ``NETWORK`` or ``OTHER`` for each debt, or ``UNDECIDED`` if it was up to the member."""
-    holdup = np.full(len(debts), Holdup.UNDECIDED, np.uint8)
-    holdup[(debts.debt != Debt.ACK) & ~_is_connected(traffic, link, debts)] = Holdup.OTHER
-    for row in np.flatnonzero((debts.delay_s >= STALL_S / 2) & (debts.debt == Debt.REPLY) & (holdup != Holdup.OTHER)):
-        if _is_occupied(traffic, link, debts[row : row + 1].span):
-            holdup[row] = Holdup.OTHER
-
-    trips_s = sum(traffic.measure_trips_s(each, debts.time_s) for each in (link, link[::-1]))
-    is_jitter = debts.delay_s < np.where(debts.is_writing, trips_s / 2, trips_s)
-    holdup[is_jitter | _list_late_deliveries(traffic, link).covers(debts)] = Holdup.NETWORK
-    return holdup
-
-
-def _is_occupied(traffic: PeerTraffic, link: Link, wait: Interval) -> bool:
-    """Whether a follower talked to other members, got a snapshot, or blocked its Raft loop on purpose."""
-    member = link[0]
-    has_spoken = traffic.find_next_message_s(member, wait.start_s + DRAIN_S) < wait.end_s - DRAIN_S
-
-    # etcd blocks for a second if it gets a read index for which no read waits any more.
-    before = Interval(wait.start_s - STALL_S, wait.start_s + MOMENT_S)
-    reads = traffic.select_messages("MsgReadIndex", "MsgReadIndexResp", during=before)
-    kinds = [row["kind"] for row in reads if member in (row["source"], row["target"])]
-    is_blocked = wait.length_s < KEEPALIVE_S and ("MsgReadIndexResp",) * 2 in itertools.pairwise(kinds)
-    return has_spoken or is_blocked or traffic.is_sending_bulk(link[::-1], wait)
+def _make_waits(awaited: Awaited, starts: Series, ends_s: Column, *, is_writing: Column | bool) -> Waits:
+    """Return the waits that have an end."""
+    count = len(starts)
+    waits = Waits(
+        time_s=starts.time_s,
+        packet=starts.packet,
+        delay_s=np.maximum(ends_s - starts.time_s, 0),
+        awaited=np.full(count, awaited, np.uint8),
+        is_writing=np.full(count, is_writing),
+        peer=np.zeros(count, np.uint16),
+        holdup=np.full(count, Holdup.UNDECIDED, np.uint8),
+    )
+    return waits[np.isfinite(ends_s)]
 
 
-def _list_late_deliveries(traffic: PeerTraffic, link: Link) -> Delays:
-    """Return when data in either direction was under way for unusually long, or a rule held a message back."""
-    parts = [each.holds for each in traffic.held_messages if set(each.link) == set(link)]
-    for each in traffic.links.keys() & {link, link[::-1]}:
-        sent = traffic.links[each]
-        left_s = sent.time_s - np.nan_to_num(sent.queued_s)
-        if each[0] != traffic.capture_point and traffic.links[each[::-1]].replaces_loss.any():
-            left_s = np.minimum(left_s, sent.acked_s)  # a sender whose acknowledgement is lost waits to retransmit
-        ended_s = np.minimum(sent.acked_s, sent.closed_s)  # the last data of a connection may get only a reset
-        ended_s = np.where(np.isinf(ended_s), sent.time_s + RETRY_S, np.maximum(ended_s, sent.time_s))
-        usual_s = traffic.measure_network_s(each, traffic.period, FIRST_DECILE)
-        transits = Delays(left_s, sent.packet, ended_s - left_s)
-        parts.append(transits[(sent.size > 0) & (transits.delay_s > usual_s + MOMENT_S)])
-    return Delays.merge([to_delays(()), *parts])
+def _arrive(traffic: PeerTraffic, rhythm: Rhythm, requests: Series) -> Series:
+    """Return the requests at the earliest times at which their replies can pass the capture point."""
+    trips_s = traffic.measure_trips_s((rhythm.leader, rhythm.follower), requests.time_s)
+    return Series(np.maximum.accumulate(requests.time_s + EARLIEST_REPLY * trips_s), requests.packet)
 
 
-def _is_connected(traffic: PeerTraffic, link: Link, debts: Debts) -> Column:
-    """Return during which debts all of etcd's streams between two members were open, and the capture lacks nothing."""
-    if not traffic.is_etcd or link not in traffic.links:
-        return np.zeros(len(debts), bool)
-    ends_s = debts.ends.time_s
-    open_streams = np.zeros(len(debts), int)
-    for _, lifetime in (*traffic.streams[link], *traffic.streams[link[::-1]]):
-        open_streams += (lifetime.start_s + MOMENT_S < debts.time_s) & (ends_s < lifetime.end_s)
-
-    sent = traffic.links[link]
-    is_complete = sent[sent.missing_bytes > 0].find_next_s(debts.time_s) > ends_s + BURST_S
-    return np.asarray((open_streams >= STREAMS) & (is_complete | (debts.delay_s >= CATCH_UP_S)))
+def _find_acks_s(traffic: PeerTraffic, rhythm: Rhythm, entries: Series) -> Column:
+    """Return when a follower acknowledged each entry. Under TLS, its next reply has to stand for that."""
+    if rhythm.replication and isinstance(entries, Messages):
+        return rhythm.replication.find_ack_times(entries.index)
+    return rhythm.replies.find_next_s(_arrive(traffic, rhythm, entries).time_s)
 
 
-def _classify_by_member(traffic: PeerTraffic, member: str, waits: Waits) -> Waits:
-    """Decide between the disk and the process by what else the member did meanwhile."""
-    late_probes = waits[waits.is_own & (waits.debt == Debt.PROBE) & (waits.delay_s >= NOTICEABLE_WAIT_S)]
-    is_starved = late_probes.measure_covers_s(waits) >= np.maximum(NOTICEABLE_WAIT_S, waits.delay_s / 10)
-    life = traffic.signs_of_life[member]
-    margin_s = np.clip(waits.delay_s / 4, 2 * BURST_S, DRAIN_S)
-    is_running = life.find_next_s(waits.time_s + margin_s) < waits.ends.time_s - margin_s
-    may_write = waits.is_writing | ((waits.debt == Debt.REPLY) & (waits.delay_s >= CATCH_UP_S))
-    may_have_resigned = is_running & ~may_write & (waits.debt != Debt.REPLY) & (waits.delay_s >= STALL_S)
+def _measure_replies(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
+    """Measure from the first request after each reply to the next reply."""
+    requests = _arrive(traffic, rhythm, merge_series((rhythm.beats, rhythm.entries)))
+    next_s = rhythm.replies.find_next_s(requests.time_s)
+    replies_s, first, ignored = np.unique(next_s, return_index=True, return_counts=True)
+    requests = requests[first]
+    replies_s[np.isinf(replies_s)] = rhythm.requests.period.end_s
 
-    # A halt has its own symptom, and the answers to its backlog are all late.
-    halts = [traffic.to_period(each.start_ns, each.stop_ns) for each in traffic.run.log.pauses if each.node == member]
-    halts = [each for each in halts if each.length_s >= STALL_S] + life.find_gaps(traffic.period, KEEPALIVE_S)
+    entries = _arrive(traffic, rhythm, rhythm.possible_entries)
+    last_entry = entries.time_s.searchsorted(requests.time_s + BURST_S)
+    if rhythm.replication:
+        is_writing = np.append(-np.inf, _find_acks_s(traffic, rhythm, rhythm.entries))[last_entry] > requests.time_s
+    else:  # an entry that arrived during the previous wait is written during this one
+        since_s = np.minimum(requests.time_s - MOMENT_S, requests.find_previous_s(requests.time_s))
+        is_writing = np.append(-np.inf, entries.time_s)[last_entry] >= since_s
+    is_writing[:1] = True  # as far as is known
+    waits = _make_waits(Awaited.REPLY, requests, replies_s, is_writing=is_writing)
+    if traffic.is_etcd:
+        return waits
+    return waits[(ignored >= _MIN_IGNORED) & bool(rhythm.replies)]
 
-    conditions = {
-        Holdup.NETWORK: waits.holdup == Holdup.NETWORK,
-        Holdup.OTHER: ~waits.is_own | to_delays(halts).covers(waits) | may_have_resigned,
-        Holdup.DISK: is_running & may_write & ~is_starved & (waits.debt != Debt.ACK),
-        Holdup.PROCESS: ~is_running & (is_starved | ~may_write),
-    }
-    return replace(waits, holdup=np.select(list(conditions.values()), list(map(int, conditions)), Holdup.UNDECIDED))
+
+def _measure_heartbeats(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
+    """Measure the silences of a leader that lack a heartbeat."""
+    requests = traffic.requests[rhythm.leader]
+    interval_s = measure_interval_s(rhythm.beats)
+    overdue_s = _OVERDUE_BEATS * interval_s if interval_s else traffic.stall_s
+    last = requests.during(rhythm.requests.period.widen(BURST_S))
+    last = last[np.minimum(requests.find_next_s(last.time_s), traffic.period.end_s) - last.time_s > overdue_s]
+    ends_s = np.array([_find_end_of_silence_s(traffic, rhythm, float(start_s)) for start_s in last.time_s])
+
+    # A write begins with its append. Anything else may have begun up to an interval after the last message.
+    is_writing = rhythm.possible_entries.find_next_s(last.time_s - 2 * BURST_S) <= last.time_s
+    starts = Series(last.time_s + ~is_writing * (interval_s or 0) / 2, last.packet)
+    return _make_waits(Awaited.HEARTBEAT, starts, ends_s, is_writing=is_writing)
+
+
+def _find_end_of_silence_s(traffic: PeerTraffic, rhythm: Rhythm, start_s: float) -> float:
+    """Return when a leader next sent a message in any role. Infinity if none was due, as it had ceased to lead."""
+    leader = rhythm.leader
+    end_s = traffic.requests[leader].find_after_s(start_s)
+    if end_s - start_s < HANDOVER_SHARE * traffic.stall_s:
+        return end_s
+
+    around = Interval(start_s, start_s).widen(traffic.stall_s / 2)
+    if not rhythm.replies.during(around) or _has_stopped_leading(traffic, leader, start_s):
+        return np.inf
+    for other in (each for each in traffic.rhythms if each.leader != leader):
+        replaced_s = other.requests.find_after_s(around.start_s)
+        if replaced_s - start_s < HANDOVER_SHARE * traffic.stall_s:
+            return np.inf
+        if other.follower == leader:
+            end_s = min(end_s, other.replies.find_after_s(start_s))
+        elif not traffic.shows_link(leader, other.leader):
+            end_s = min(end_s, replaced_s)
+    return min(end_s, traffic.find_next_message_s(leader, start_s + MOMENT_S))
+
+
+def _has_stopped_leading(traffic: PeerTraffic, leader: str, at_s: float) -> bool:
+    """Whether a leader fell silent at a later term or without a quorum. One that stalls wakes up as leader."""
+    silence = Interval(at_s, traffic.find_next_message_s(leader, at_s + MOMENT_S))
+    votes = traffic.select_messages("MsgPreVote", "MsgVote", "MsgPreVoteResp", during=silence)
+    if any(row["source"] == leader for row in votes):
+        return True
+    own = (each for each in traffic.replications if each.leader == leader)
+    terms = [each.term for each in own if each.requests.period.start_s <= at_s]
+    around = Interval(at_s - MOMENT_S, at_s + traffic.beat_s)
+    messages = traffic.select_messages("MsgAppResp", "MsgVote", during=around) if terms else ()
+    return any(row["target"] == leader and row["term"] > max(terms) for row in messages)
+
+
+def _measure_commits(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
+    """Measure the syncs of etcd's leader. It sends an entry, and then nothing until it has synced that.
+
+    Its silence shows a sync only if a message falls due meanwhile: the commit index, or a heartbeat.
+    """
+    entries, requests = rhythm.entries, traffic.requests[rhythm.leader]
+    majority_s = _find_majority_s(traffic, rhythm)
+    if rhythm.replication:
+        commit_s = traffic.commits.find_times(rhythm.replication.appends.index)
+    else:
+        # The majority is only estimated. If the leader went on before it, that message may have been the commit.
+        commit_s = np.minimum(requests.find_next_s(majority_s), rhythm.requests.find_next_s(entries.time_s))
+    next_s = requests.find_next_s(entries.time_s + BURST_S / 3)
+    beat_s = rhythm.beats.find_previous_s(entries.time_s + BURST_S / 3) + (measure_interval_s(rhythm.beats) or 0)
+
+    is_beat_late = (entries.time_s < beat_s) & (beat_s + BURST_S < next_s)
+    is_commit_late = (majority_s + BURST_S < commit_s) & ~is_beat_late
+    starts = Series(np.where(is_commit_late, majority_s, entries.time_s), entries.packet)
+    ends_s = np.where(is_commit_late, commit_s, np.minimum(next_s, commit_s))
+    is_shown = is_beat_late | is_commit_late | (ends_s - entries.time_s < BURST_S)
+    is_shown &= ends_s <= np.minimum(rhythm.requests.period.end_s + BURST_S, entries.time_s + traffic.stall_s)
+    return _make_waits(Awaited.COMMIT, starts[is_shown], ends_s[is_shown], is_writing=True)
+
+
+def _measure_answers(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
+    """Measure from each forwarded request to the leader's next message. This shows stalls shorter than a heartbeat.
+
+    etcd's leader announces a commit only after its own sync, so it waits for no disk if all its entries are committed.
+    """
+    forwarded = traffic.select_messages("MsgProp", "MsgReadIndex", during=rhythm.requests.period)
+    forwarded = [row for row in forwarded if (row["source"], row["target"]) == (rhythm.follower, rhythm.leader)]
+    asked = traffic.to_series(forwarded)
+    trips_s = traffic.measure_trips_s((rhythm.follower, rhythm.leader), asked.time_s)
+    asked = Series(asked.time_s + EARLIEST_REPLY * trips_s, asked.packet)
+    indexes = rhythm.replication.appends.index if rhythm.replication else np.zeros(len(rhythm.entries))
+    last_entry = rhythm.entries.time_s.searchsorted(asked.time_s + BURST_S / 3)
+    is_writing = np.append(-np.inf, traffic.commits.find_times(indexes))[last_entry] > asked.time_s
+    answered_s = traffic.requests[rhythm.leader].find_next_s(asked.time_s)
+    return _make_waits(Awaited.ANSWER, asked, answered_s, is_writing=is_writing)
+
+
+def _find_majority_s(traffic: PeerTraffic, rhythm: Rhythm) -> Column:
+    """Return when the commit of each entry can pass the capture point. Infinity if too few followers are visible."""
+    needed = max(len(traffic.members) // 2, 1)
+    acks_s = [np.full(len(rhythm.entries), np.inf)] * needed
+    for each in traffic.rhythms:
+        if each.leader == rhythm.leader and each.requests.during(rhythm.requests.period):
+            back_s = traffic.measure_trips_s((each.follower, each.leader), rhythm.entries.time_s)
+            acks_s.append(_find_acks_s(traffic, each, rhythm.entries) + EARLIEST_REPLY * back_s)
+    return np.asarray(np.sort(acks_s, axis=0)[needed - 1])
+
+
+def _measure_probes(traffic: PeerTraffic, link: Link) -> Waits:
+    sent, received = traffic.links[link], traffic.links[link[::-1]]
+    probes = received[
+        received.is_new_data & np.isin(received.port, traffic.network.ports) & np.isin(received.size, _PROBE_BYTES)
+    ]
+    responses = sent[sent.is_new_data & np.isin(sent.flow, probes.flow ^ 1)]
+    ends_s = np.full(len(probes), np.inf)
+    for row, (time_s, flow) in enumerate(zip(probes.time_s, probes.flow, strict=True)):
+        later = responses.during(Interval(time_s, time_s + RETRY_S))
+        ends_s[row] = later.time_s[later.flow == flow ^ 1].min(initial=np.inf)
+    arrivals = Series(probes.time_s + traffic.measure_trips_s(link[::-1], probes.time_s), probes.packet)
+    return _make_waits(Awaited.PROBE, arrivals, ends_s, is_writing=False)
+
+
+def _measure_keepalives(traffic: PeerTraffic, link: Link) -> Iterator[Waits]:
+    for stream, _ in traffic.streams[link]:
+        gaps_s = np.diff(stream.time_s)
+        every_s = max(KEEPALIVE_EVERY_S, quantile(gaps_s, 0.25))  # --raft-read-timeout lengthens it
+        rows = np.flatnonzero(gaps_s > every_s - BURST_S)
+        due = Series(stream.time_s[rows] + every_s, stream.packet[rows + 1])
+        yield _make_waits(Awaited.PROBE, due, stream.time_s[rows + 1], is_writing=False)

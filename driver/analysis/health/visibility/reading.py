@@ -92,11 +92,8 @@ def _name_by_link(network: PeerNetwork, replication: Replication) -> Replication
     """Name a follower after the link of its requests if it sent no message, so that only its ID is known."""
     if not replication.responses and not any(replication.follower in link for link in network.links):
         for (source, target), sent in network.links.items():
-            if (
-                source == replication.leader
-                and target != UNKNOWN_PEER
-                and replication.requests.first_packet in sent.packet
-            ):
+            is_from_leader = source == replication.leader and target != UNKNOWN_PEER
+            if is_from_leader and replication.requests.first_packet in sent.packet:
                 return replace(replication, follower=target)
     return replication
 
@@ -115,10 +112,8 @@ def _find_period(recording: Recording, network: PeerNetwork) -> Interval | None:
     faults_ns = [fault.requested_ns for fault in recording.results.faults]
     start_ns = min([recording.began_ns, *(time_ns for time_ns in faults_ns if time_ns)])
     start_s = (start_ns - recording.zero_ns) / 1e9 - _LEAD_IN_S
-    if start_s < period.start_s and (
-        formed_s := _find_formation_s(recording, network)
-    ):  # an attached monitor came first
-        start_s = formed_s
+    if start_s < period.start_s:  # an attached monitor came first
+        start_s = _find_formation_s(recording, network) or start_s
     return Interval(start_s, period.end_s) if period.start_s < start_s < period.end_s else period
 
 

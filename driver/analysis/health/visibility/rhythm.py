@@ -15,9 +15,7 @@ import numpy as np
 
 from raftmon.driver.analysis.health.columns.replication import Replication
 from raftmon.driver.analysis.health.columns.series import (
-    FIRST_DECILE,
     FLOOR,
-    LOWER_QUARTILE,
     MEDIAN,
     Column,
     Interval,
@@ -107,9 +105,8 @@ def infer_rhythms(network: PeerNetwork) -> list[Rhythm]:
 
     rhythms = []
     for (leader, follower), period in leaderships:
-        requests = _trim_campaigns(
-            talks[leader, follower].during(period), interval_s, network.links[leader, follower].period.start_s
-        )
+        first_packet_s = network.links[leader, follower].period.start_s
+        requests = _trim_campaigns(talks[leader, follower].during(period), interval_s, first_packet_s)
         replies = talks[follower, leader].during(period)
         is_answered = requests.is_append.any() or len(replies) <= 2 * len(requests)  # a follower speaks when asked
         if requests.count_ticks() >= _MIN_BEATS and is_answered:
@@ -194,9 +191,8 @@ def _is_keepalive(stream: _Talk) -> Column:
     for rank, size in enumerate(np.unique(stream.size)[:2]):
         gaps_s = np.diff(stream.time_s[stream.size == size])
         gap_s = quantile(gaps_s, MEDIAN) if len(gaps_s) else np.inf
-        if abs(gap_s - KEEPALIVE_EVERY_S) < _KEEPALIVE_JITTER_S or (
-            rank == 0 and size in _KEEPALIVE_BYTES and gap_s > 1
-        ):
+        has_period = abs(gap_s - KEEPALIVE_EVERY_S) < _KEEPALIVE_JITTER_S
+        if has_period or (rank == 0 and size in _KEEPALIVE_BYTES and gap_s > 1):
             sizes.append(size)
     return np.isin(stream.size, [*sizes, *(2 * size for size in sizes[:1])])  # in a queue, two may share a packet
 
@@ -232,10 +228,8 @@ def _choose_leader(network: PeerNetwork, talks: dict[Link, _Talk], link: Link, w
 
     def measure_reaction_s(each: Link) -> float:
         sent = network.links[each].during(window)
-        arrived_s = talk[each].time_s + EARLIEST_REPLY * quantile(
-            sent.round_trip_s[~np.isnan(sent.round_trip_s)], FIRST_DECILE
-        )
-        return quantile(talk[each[::-1]].find_next_s(arrived_s) - arrived_s, LOWER_QUARTILE)
+        arrived_s = talk[each].time_s + EARLIEST_REPLY * quantile(sent.round_trip_s[~np.isnan(sent.round_trip_s)], 0.1)
+        return quantile(talk[each[::-1]].find_next_s(arrived_s) - arrived_s, 0.25)
 
     return min(talk, key=measure_reaction_s)
 

@@ -5,15 +5,16 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Set
 from dataclasses import dataclass
+from enum import Flag, auto
 from functools import cached_property
 from typing import Any
 
 import numpy as np
 
 from raftmon.driver.analysis.account.reading import read_waits_ns
-from raftmon.driver.analysis.health.columns.payloads import Content, FirstSighting
+from raftmon.driver.analysis.health.columns.payloads import Content
 from raftmon.driver.analysis.health.columns.replication import Progress, Replication, merge_progress
-from raftmon.driver.analysis.health.columns.series import LOWER_QUARTILE, Column, Delays, Interval, Series, merge_series
+from raftmon.driver.analysis.health.columns.series import Column, Delays, Interval, Series, merge_series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.network import PeerNetwork
 from raftmon.driver.analysis.health.members.roster import UNKNOWN_PEER, Link
@@ -27,29 +28,30 @@ from raftmon.driver.analysis.health.visibility.rhythm import (
     read_rhythm,
 )
 from raftmon.driver.analysis.health.visibility.run import RunRecords
-from raftmon.driver.analysis.health.visibility.sight import Sight, find_capture_gaps
-from raftmon.driver.analysis.health.visibility.timing import (
-    DEFAULT_HEARTBEAT_S,
-    KEEPALIVE_S,
-    MOMENT_S,
-    PROMPT_S,
-    RETRY_S,
-    STALL_S,
-)
+from raftmon.driver.analysis.health.visibility.timing import DEFAULT_HEARTBEAT_S, KEEPALIVE_S, PROMPT_S, STALL_S
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.packets.view import ACK
 from raftmon.monitor.raft.database.contents import read_member_names
-from raftmon.setup.util.events import RunStarted
 
 STREAMS = 4
 """Between two members of etcd. A process that ends closes at least that many connections at once."""
 _STALL_BEATS = 2.5  # a silence of so many intervals lacks two heartbeats
-_STEADY_TICKS_PER_S = 4  # more than keepalives and probes cause
 _MIN_ACKS = 10  # so many acknowledgements show that data arrives which the capture lacks
 _BULK_BYTES = 20_000  # more than a handshake and a posted message
 _BULK_SEGMENT_BYTES = 500
-_COUNTER_BITS = 32  # above them, an index may hold an epoch, as in ZooKeeper
-_JUST_BEFORE_S = 0.01  # a member that recovers catches up at once
+
+
+class Sight(Flag):
+    """What a recording shows. A detector declares what it needs, and does not run without it."""
+
+    ANY = 0
+    ETCD = auto()  # its streams, keepalives and probes, and the order in which it syncs and sends
+    BOTH_DIRECTIONS = auto()  # otherwise every peer seems silent
+    PAIRED = auto()  # the connections that each member dials and those that it accepts are known to be its own
+    MESSAGES = auto()  # appends or heartbeats are decoded
+    RESPONSE_TERMS = auto()  # responses state their term, so that they can be matched with requests
+    TLS = auto()  # it hides the messages
+    TCPDUMP = auto()  # the recording is not the monitor's, which has a packet even if a rule drops it
 
 
 @dataclass(frozen=True)
@@ -64,7 +66,7 @@ class PeerTraffic:
     network: PeerNetwork
     replications: list[Replication]
     listed_learners: dict[str, float]  # see ``HeaderReader.learners``
-    peer_urls: dict[tuple[str, str], FirstSighting]  # by a host and the URLs that it states as its own
+    peer_urls: dict[tuple[str, str], int]  # the first packet in which a host states these URLs as its own
     foreign: Set[str]  # the members of the recording's other clusters
     named: Set[str]  # by the user or the run
     absent: dict[str, str]  # the address of each member that the user named, and that has no packet
@@ -102,17 +104,26 @@ class PeerTraffic:
             Sight.PAIRED: not self.network.roster.unpaired,
             Sight.MESSAGES: bool(self.replications),
             Sight.RESPONSE_TERMS: not any(each.termless_responses for each in self.replications),
-            Sight.ONE_GROUP: len(self.groups) == 1,
             Sight.TLS: self.is_encrypted,
             Sight.TCPDUMP: not self.is_from_monitor,
-            Sight.PROCESS_LOG: bool(self.run.log.select(RunStarted)),
         }
         return Sight(sum(sight.value for sight, holds in facts.items() if holds))
 
     @cached_property
     def gaps(self) -> list[Interval]:
-        """The periods that the capture missed."""
-        return find_capture_gaps(self.links.values(), self.period)
+        """The periods that the capture missed: it has no packet, but TCP went on without a retransmission."""
+        links = self.links.values()
+        jumps = merge_series(sent[(sent.missing_bytes > 0) & (sent.wait_s < PROMPT_S)] for sent in links)
+        if not jumps:
+            return []
+
+        repeats = merge_series(sent[sent.is_repeat & np.isfinite(sent.acked_s)] for sent in links)
+        gaps = []
+        for gap in merge_series(links).find_gaps(self.period, PROMPT_S):
+            afterwards = Interval(gap.end_s, gap.end_s + STALL_S / 2)
+            if jumps.during(afterwards) and not repeats.during(afterwards):
+                gaps.append(gap)
+        return gaps
 
     @cached_property
     def freezes(self) -> list[Interval]:
@@ -122,6 +133,10 @@ class PeerTraffic:
     def is_in_gap(self, period: Interval) -> bool:
         """Whether the capture missed most of a period, or the run stood still for most of it."""
         return sum(max(gap.overlap_s(period), 0) for gap in (*self.gaps, *self.freezes)) > period.length_s / 2
+
+    def is_dialled(self, link: Link) -> bool:
+        """Whether a link's source has a connection to the peer port of its target."""
+        return bool(np.isin(self.links[link].port, self.network.ports).any())
 
     def shows_link(self, one: str, other: str) -> bool:
         """Whether the packets between two members pass the capture point."""
@@ -181,9 +196,8 @@ class PeerTraffic:
     @cached_property
     def heartbeat_s(self) -> float | None:
         """The longest heartbeat interval of a leader, or None if none keeps a regular interval."""
-        return max(
-            filter(None, (measure_interval_s(each.beats) for each in self.rhythms if each.replies)), default=None
-        )
+        intervals_s = (measure_interval_s(each.beats) for each in self.rhythms if each.replies)
+        return max(filter(None, intervals_s), default=None)
 
     @cached_property
     def stall_s(self) -> float:
@@ -324,15 +338,14 @@ class PeerTraffic:
     def select_campaigns(self, during: Interval | None = None) -> list[sqlite3.Row]:
         """Return the requests for votes that were written when they were seen. The others show no election then."""
         requests = self.select_messages("MsgPreVote", "MsgVote", during=during)
-        waits_ns = self._waits_ns if requests else {}
-        return [row for row in requests if row["last_packet"] not in waits_ns]
+        return [row for row in requests if row["last_packet"] not in self._waits_ns]
 
     def find_oldest_campaign_s(self, during: Interval) -> float | None:
         """Return since when the requests for votes that were seen in a period can have waited. None if none did."""
         requests = self.select_messages("MsgVote", during=during)
-        waits_ns = self._waits_ns if requests else {}
-        late = (row for row in requests if row["last_packet"] in waits_ns)
-        return min((self.to_seconds(row["time_ns"] - waits_ns[row["last_packet"]]) for row in late), default=None)
+        late = (row for row in requests if row["last_packet"] in self._waits_ns)
+        written_ns = (row["time_ns"] - self._waits_ns[row["last_packet"]] for row in late)
+        return min(map(self.to_seconds, written_ns), default=None)
 
     def find_next_message_s(self, member: str, after_s: float) -> float:
         """Return when a member next sent a Raft message, or else when the recording ends."""
@@ -354,25 +367,7 @@ class PeerTraffic:
         own = (each for each in self.rhythms if member in (each.follower, each.leader))
         return min((each.replies.find_after_s(after_s) for each in own), default=np.inf)
 
-    def has_stopped_leading(self, leader: str, at_s: float) -> bool:
-        """Whether a leader fell silent at a later term or without a quorum. One that stalls wakes up as leader."""
-        silence = Interval(at_s, self.find_next_message_s(leader, at_s + MOMENT_S))
-        votes = self.select_messages("MsgPreVote", "MsgVote", "MsgPreVoteResp", during=silence)
-        if any(row["source"] == leader for row in votes):
-            return True
-        terms = [
-            each.term for each in self.replications if each.leader == leader and each.requests.period.start_s <= at_s
-        ]
-        around = Interval(at_s - MOMENT_S, at_s + self.beat_s)
-        messages = self.select_messages("MsgAppResp", "MsgVote", during=around) if terms else ()
-        return any(row["target"] == leader and row["term"] > max(terms) for row in messages)
-
-    def coincide(self, one: Interval, other: Interval) -> bool:
-        """Whether two troubles began together and ended together, as far as keepalives and redials can show."""
-        both_last = (one.end_s >= self.period.end_s) == (other.end_s >= self.period.end_s)
-        return both_last and abs(one.start_s - other.start_s) < KEEPALIVE_S and abs(one.end_s - other.end_s) < RETRY_S
-
-    def measure_network_s(self, link: Link, period: Interval, share: float = LOWER_QUARTILE) -> float:
+    def measure_network_s(self, link: Link, period: Interval, share: float = 0.25) -> float:
         """Return a quantile of a link's ``round_trips``. The upper quantiles include TCP's delayed acknowledgements."""
         return self.round_trips[link].during(period).quantile(share) if link in self.links else 0.0
 
@@ -393,29 +388,6 @@ class PeerTraffic:
         is_bulk = np.bincount(large.flow, large.size)[large.flow] >= _BULK_BYTES
         return bool(large[is_bulk].during(Interval(period.end_s - KEEPALIVE_S, period.end_s)))
 
-    def find_host(self, member: str) -> str:
-        """Return a member's IP address for a command, or its name if it is never dialled."""
-        return self.network.listeners[member].host if member in self.network.listeners else member
-
-    def has_steady_peer(self, member: str, other: str, period: Interval) -> bool:
-        """Whether a member exchanges heartbeats with a peer besides ``other``. With TLS, their rate shows that."""
-        for each in self.replications:
-            pair = (each.leader, each.follower)
-            if member in pair and other not in pair and each.responses.during(period):
-                return True
-        return not self.replications and any(
-            writes.during(period).count_ticks() >= _STEADY_TICKS_PER_S * period.length_s
-            for (source, target), writes in self.writes.items()
-            if target == member and source != other
-        )
-
-    def count_unacknowledged(self, member: str, time_s: float) -> int:
-        """Count the committed entries that a member had not acknowledged, though it may have them. 0 if not visible."""
-        leaders = self.find_leaders(Interval(time_s - STALL_S, time_s))
-        if member not in self.matches or self.capture_point not in (None, member, *leaders):
-            return 0
-        match = self.matches[member].at(time_s - _JUST_BEFORE_S)
-        if Sight.RESPONSE_TERMS not in self.sight or not match or match >= self.commits.at(time_s - PROMPT_S):
-            return 0
-        commit = self.commits.at(time_s)
-        return commit - match if commit >> _COUNTER_BITS == match >> _COUNTER_BITS else 0
+    def shorten(self, member: str) -> str:
+        """Return a member's name for a reader. See ``KnownNames.shorten``."""
+        return self.network.roster.names.shorten(member)

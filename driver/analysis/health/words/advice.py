@@ -7,7 +7,6 @@ DEAD = "Check whether the server listens on {member} (`ss -ltn`), and read the e
 CPU = "Check the state of the process on {member}, its CPU limit (nr_throttled in cpu.stat), and swapping."
 DISK = "Check {disk_metric}`iostat -x 1 5` on {member}."
 LOGS = "Read the log of {member}, and capture on the other members too."
-OWN_LINK = "Check `ip -s link` and the kernel's log on {member}, and its port on the switch."
 FIREWALL = (
     "Run `ss -ltn 'sport = :{port}'` on {target} to see the address on which it listens. Check the firewalls "
     "(`iptables -S`, `nft list ruleset`) of {target} and {source}."
@@ -35,7 +34,6 @@ MTU = (
     "allows, and compare with a plain ping. Compare the MTU of all interfaces and tunnels on the path."
 )
 SNAPSHOT = "Check the bandwidth and any proxy's limits on this path, and the free disk space of {member}."
-CLOCK = "Compare `date -u` on the members, and check the time service of {member}."
 HEARTBEATS = (
     "Check that heartbeats reach {member}, and compare its election timeout with the leader's heartbeat interval."
 )

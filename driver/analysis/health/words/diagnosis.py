@@ -9,17 +9,14 @@ import numpy as np
 
 from raftmon.driver.analysis.health.explanation.condition import Assessment
 from raftmon.driver.analysis.health.record import ClusterHealth, Diagnosis, InferredLeadership
-from raftmon.driver.analysis.health.visibility.sight import Sight
 from raftmon.driver.analysis.health.visibility.timing import RETRY_S
-from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
 from raftmon.driver.analysis.health.words.facts import write_facts
-from raftmon.driver.analysis.health.words.fields import collect_fields
+from raftmon.driver.analysis.health.words.fields import collect_fields, format_period, format_time_of_day
 from raftmon.driver.analysis.health.words.findings import describe_symptom, write_finding, write_remarks
 from raftmon.driver.analysis.health.words.headline import write_headline
-from raftmon.driver.analysis.health.words.quantities import format_period, format_time_of_day
 from raftmon.driver.quantities import counted, enumerate_nodes, enumerated
 from raftmon.driver.storage.incidents import Incident
-from raftmon.setup.util.numeric_order import sort_numerically
 
 _WORST_FIRST = (ClusterHealth.NO_QUORUM, ClusterHealth.DEGRADED, ClusterHealth.UNKNOWN, ClusterHealth.HEALTHY)
 _ONLY_IN_MESSAGES = "alarms, lag, clocks, elections, snapshots, learners, transfers, and why a peer is rejected"
@@ -54,13 +51,8 @@ def write_diagnosis(clusters: list[Assessment]) -> Diagnosis:
         brief_headline=write_headline(worst, is_brief=True) if traffic.run.is_own_cluster else "",
         notes=list(dict.fromkeys(notes)),
         members=[member for each in clusters for member in each.members],
-        facts=[
-            facts
-            for each in clusters
-            if not traffic.recording.has_folder
-            for facts in write_facts(each.traffic, each.members, each.symptoms)
-        ],
-        leader=traffic.last_leader and traffic.network.roster.names.shorten(traffic.last_leader),
+        facts=[facts for each in clusters if not traffic.recording.has_folder for facts in write_facts(each)],
+        leader=traffic.last_leader and traffic.shorten(traffic.last_leader),
         heartbeat_s=traffic.heartbeat_s and float(f"{traffic.heartbeat_s:.2g}"),
         clusters=[each.members for each in clusters],
         leaderships=[leadership for each in clusters for leadership in _list_leaderships(each.traffic)],
@@ -102,10 +94,8 @@ def _list_notes(assessment: Assessment) -> Iterator[str]:
 def _describe_examined(clusters: list[Assessment]) -> str:
     traffics = [each.traffic for each in clusters]
     first = traffics[0]
-    members = sort_numerically(
-        {first.network.roster.names.shorten(member) for each in traffics for member in each.members}
-    )
-    parts = [f"examined: {first.period.length_s:.1f} s of {enumerated(members) or 'traffic'}"]
+    members = {first.shorten(member) for each in traffics for member in each.members}
+    parts = [f"examined: {first.period.length_s:.1f} s of {enumerate_nodes(members) or 'traffic'}"]
     if time_of_day := format_time_of_day(first, first.period):
         parts.append(time_of_day)
     if packets := sum(len(sent) for each in traffics for sent in each.links.values()):
@@ -137,10 +127,8 @@ def _list_unseen(traffic: PeerTraffic) -> Iterator[str]:
     elif any(np.isnan(sent.acked_s).any() for sent in traffic.links.values()):
         yield "loss and delay on the connections whose bytes a rule on messages has changed"
     if Sight.PAIRED not in sight:
-        callers, listeners = (
-            enumerate_nodes(roster.strangers),
-            enumerate_nodes(roster.unpaired - roster.strangers),
-        )
+        callers = enumerate_nodes(roster.strangers)
+        listeners = enumerate_nodes(roster.unpaired - roster.strangers)
         yield f"the leader and slow members, because {callers} cannot be paired with {listeners}"
     if traffic.gaps:
         longest = format_period(traffic, max(traffic.gaps, key=lambda gap: gap.length_s))
@@ -149,8 +137,8 @@ def _list_unseen(traffic: PeerTraffic) -> Iterator[str]:
     for freeze in traffic.freezes:
         yield f"the time {format_period(traffic, freeze)}, because the whole run stood still"
     if here := traffic.capture_point:
-        yield f"the links between other members, because the capture has only those of {roster.names.shorten(here)}"
-    if Sight.ONE_GROUP not in sight:
+        yield f"the links between other members, because the capture has only those of {traffic.shorten(here)}"
+    if len(traffic.groups) > 1:
         yield f"the messages of all groups but the {traffic.group_name}"
     if traffic.period.length_s < RETRY_S and Sight.TCPDUMP in sight:
         yield "problems that develop slowly, because the capture is short (capture for 30 s)"

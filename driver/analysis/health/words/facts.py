@@ -5,21 +5,21 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 
+from raftmon.driver.analysis.health.explanation.condition import Assessment
 from raftmon.driver.analysis.health.record import MemberFacts
-from raftmon.driver.analysis.health.symptoms.removals import LEAVING
-from raftmon.driver.analysis.health.symptoms.signs import SILENCES, Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.symptoms.membership import LEAVING
+from raftmon.driver.analysis.health.symptoms.symptom import SILENCES, Sign, Symptom
 from raftmon.driver.analysis.health.visibility.timing import MOMENT_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
-from raftmon.driver.analysis.health.words.quantities import format_period
+from raftmon.driver.analysis.health.words.fields import format_period
 from raftmon.driver.quantities import counted
 
 _MOST_SILENCES = 3
 
 
-def write_facts(traffic: PeerTraffic, members: Sequence[str], symptoms: Sequence[Symptom]) -> Iterator[MemberFacts]:
-    """Yield the facts of each member. ``symptoms`` are as the detectors found them."""
-    shorten = traffic.network.roster.names.shorten
+def write_facts(assessment: Assessment) -> Iterator[MemberFacts]:
+    """Yield the facts of each member, from the symptoms as the detectors found them."""
+    traffic, symptoms = assessment.traffic, assessment.symptoms
     for absence in [each for each in symptoms if each.sign in LEAVING and each.member == traffic.capture_point]:
         # The peers had nothing to say to the capturing member meanwhile.
         symptoms = [
@@ -27,8 +27,9 @@ def write_facts(traffic: PeerTraffic, members: Sequence[str], symptoms: Sequence
             for each in symptoms
             if each.member == absence.member or each.sign in LEAVING or each.period.overlap_s(absence.period) < 0
         ]
-    for name in members:
-        own = {each for each in traffic.members if shorten(each) == name}
+    for name in assessment.members:
+        own = {each for each in traffic.members if traffic.shorten(each) == name}
+        silences = _select_silences(own, symptoms)
         until_s, role = _find_last_role(traffic, own)
         lives = [life for each in own if (life := traffic.signs_of_life[each])]
         heard_s = max((life.period.end_s for life in lives), default=None)
@@ -39,14 +40,15 @@ def write_facts(traffic: PeerTraffic, members: Sequence[str], symptoms: Sequence
         if traffic.links and heard_s is None:
             parts.append("never heard")
         elif heard_s is not None:
-            is_recent = heard_s >= traffic.ending.start_s and not _is_silent_at_end(traffic, own, symptoms)
+            is_silent = any(each.period.end_s >= traffic.period.end_s for each in silences)
+            is_recent = heard_s >= traffic.ending.start_s and not is_silent
             parts.append("heard to the end" if is_recent else f"last heard at {heard_s:z.1f} s")
         if traffic.capture_point in own:
             parts.append("captured here")
 
         absences = [each for each in symptoms if each.member in own and each.sign in LEAVING]
         removed_s = next((round(each.period.start_s, 3) for each in absences if each.sign is Sign.REMOVED), None)
-        sentences = [", ".join(parts), *_describe_silences(traffic, own, symptoms)]
+        sentences = [", ".join(parts), *_describe_silences(traffic, silences)]
         sentences += [_describe_absence(traffic, each) for each in absences]
         yield MemberFacts(name, role, heard_s and round(heard_s, 3), removed_s, f"{name}: {'. '.join(sentences)}.")
 
@@ -72,14 +74,9 @@ def _select_silences(own: set[str], symptoms: Sequence[Symptom]) -> list[Symptom
     return [by_period[period] for period in sorted(by_period)]
 
 
-def _is_silent_at_end(traffic: PeerTraffic, own: set[str], symptoms: Sequence[Symptom]) -> bool:
-    return any(each.period.end_s >= traffic.period.end_s for each in _select_silences(own, symptoms))
-
-
-def _describe_silences(traffic: PeerTraffic, own: set[str], symptoms: Sequence[Symptom]) -> Iterator[str]:
-    silences = _select_silences(own, symptoms)
+def _describe_silences(traffic: PeerTraffic, silences: list[Symptom]) -> Iterator[str]:
     if len(silences) > _MOST_SILENCES:
         yield f"Silent {counted(len(silences), 'time')}"
-        del silences[:-1]
+        silences = silences[-1:]
     for each in silences:
         yield f"Silent {format_period(traffic, each.period)}: {SILENCES[each.sign]}"

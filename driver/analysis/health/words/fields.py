@@ -1,13 +1,14 @@
-"""The values for the names in braces in a wording."""
+"""Writes the values in sentences: those for the names in braces in a wording, and periods."""
 
 from __future__ import annotations
 
-from raftmon.driver.analysis.health.columns.series import Citation
+from datetime import UTC, datetime
+
+from raftmon.driver.analysis.health.columns.series import Citation, Interval
 from raftmon.driver.analysis.health.members.roster import ETCD_PEER_PORT
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.symptoms.waits import Holdup
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
-from raftmon.driver.analysis.health.words.quantities import format_citation, format_delay, format_rate
 from raftmon.driver.quantities import enumerated
 from raftmon.setup.util.shell_commands import format_command
 
@@ -19,29 +20,29 @@ _HOLDUPS = {
     Holdup.UNDECIDED: "its disk or its process",
     Holdup.OTHER: "something that the packets do not show",
 }
+_SHORTEST_MS = 0.1  # a capture's timestamps are no more exact
 _PING_HEADER_BYTES = {4: 28, 6: 48}  # IP and ICMP, by the version of IP
 
 
 def collect_fields(traffic: PeerTraffic, symptom: Symptom, member: str) -> dict[str, object]:
     """Return the fields of a symptom that ``member`` is named for."""
-    shorten = traffic.network.roster.names.shorten
     source, target = symptom.link or (member, member)
     involved = (source, target, *symptom.peers, symptom.witness)
     evidence = symptom.evidence or Citation(0)
-    host = traffic.find_host(target)
+    host, port = _find_endpoint(traffic, target)
     is_unusual = symptom.usual_s < symptom.delay_s / 2
     return {
         # Members
-        "member": shorten(member),
-        "source": shorten(source),
-        "target": shorten(target),
-        "peer": next((shorten(each) for each in involved if each not in ("", member)), "its peers"),
-        "peers": enumerated(list(map(shorten, symptom.peers))),
-        "former": shorten(symptom.former_name),
-        "here": shorten(traffic.capture_point or "each member"),
+        "member": traffic.shorten(member),
+        "source": traffic.shorten(source),
+        "target": traffic.shorten(target),
+        "peer": next((traffic.shorten(each) for each in involved if each not in ("", member)), "its peers"),
+        "peers": enumerated(list(map(traffic.shorten, symptom.peers))),
+        "former": traffic.shorten(symptom.former_name),
+        "here": traffic.shorten(traffic.capture_point or "each member"),
         "owner": symptom.stated or "some member",
         # Evidence and sizes
-        "seen": format_citation(evidence),
+        "seen": _format_citation(evidence),
         "packet": evidence.packet,
         "proof": symptom.proof,
         "stated": symptom.stated,
@@ -51,7 +52,7 @@ def collect_fields(traffic: PeerTraffic, symptom: Symptom, member: str) -> dict[
         "usual": format_delay(symptom.usual_s),
         "instead": f" instead of {format_delay(symptom.usual_s)}" if is_unusual else "",
         "loss": f"{symptom.loss:.0%}",
-        "rate": format_rate(symptom.bytes_per_s),
+        "rate": _format_rate(symptom.bytes_per_s),
         "size": f"{symptom.size_bytes:,} B",
         "after_size": f" after {symptom.size_bytes:,} B" if symptom.size_bytes else "",
         "disk_metric": "etcd_disk_wal_fsync_duration_seconds and " if traffic.is_etcd else "",
@@ -60,11 +61,56 @@ def collect_fields(traffic: PeerTraffic, symptom: Symptom, member: str) -> dict[
         "port": symptom.port,
         "ping_bytes": symptom.size_bytes - _PING_HEADER_BYTES[6 if ":" in host else 4],
         "target_host": format_command(host),
-        "target_endpoint": _format_endpoint(traffic, target),
-        "endpoint": _format_endpoint(traffic, member),
+        "target_endpoint": _format_endpoint(host, port),
+        "endpoint": _format_endpoint(*_find_endpoint(traffic, member)),
     }
 
 
-def _format_endpoint(traffic: PeerTraffic, member: str) -> str:
-    host, port = traffic.network.listeners.get(member, (member, ETCD_PEER_PORT))
+def _find_endpoint(traffic: PeerTraffic, member: str) -> tuple[str, int]:
+    """Return where a member listens. If it is never dialled, its name has to stand for its address."""
+    return traffic.network.listeners.get(member, (member, ETCD_PEER_PORT))
+
+
+def _format_endpoint(host: str, port: int) -> str:
     return format_command(f"[{host}]:{port}" if ":" in host else f"{host}:{port}")
+
+
+def format_delay(delay_s: float) -> str:
+    """Return ``0.4 ms``, ``85 ms`` or ``2.5 s``."""
+    delay_ms = delay_s * 1000
+    if delay_s >= 1:
+        return f"{delay_s:.1f} s"
+    if delay_ms < _SHORTEST_MS:
+        return f"under {_SHORTEST_MS} ms"
+    return f"{delay_ms:.0f} ms" if delay_ms >= 10 else f"{delay_ms:.1f} ms"
+
+
+def _format_rate(bytes_per_s: float) -> str:
+    """Return ``640 kbit/s`` or ``2.5 Mbit/s``."""
+    kbits = bytes_per_s * 8 / 1000
+    return f"{kbits / 1000:,.1f} Mbit/s" if kbits >= 1000 else f"{kbits:.0f} kbit/s"
+
+
+def _format_citation(citation: Citation) -> str:
+    """Return ``212 times, first at packet 1840``."""
+    if citation.times == 1:
+        return f"packet {citation.packet}"
+    return f"{citation.times:,} times, first at packet {citation.packet}"
+
+
+def format_period(traffic: PeerTraffic, period: Interval) -> str:
+    """Return ``from 2.0 s to 3.5 s`` or ``from 2.0 s to the end``."""
+    end = "the end" if period.end_s >= traffic.period.end_s else f"{period.end_s:z.1f} s"
+    return f"from {period.start_s:z.1f} s to {end}"
+
+
+def format_time_of_day(traffic: PeerTraffic, period: Interval) -> str:
+    """Return ``2026-03-01 10:42:07 to 10:42:31 UTC``. Empty for raftmon's own cluster, or an impossible time."""
+    if traffic.run.is_own_cluster:
+        return ""
+    try:
+        start, end = (datetime.fromtimestamp(traffic.zero_utc_ns / 1e9 + time_s, UTC) for time_s in period)
+    except (OverflowError, ValueError, OSError):
+        return ""
+    day = "" if start.date() == end.date() else f"{end:%F} "
+    return f"{start:%F %T} to {day}{end:%T} UTC"

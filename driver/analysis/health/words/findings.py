@@ -8,16 +8,15 @@ from dataclasses import replace
 
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
 from raftmon.driver.analysis.health.columns.series import Interval
-from raftmon.driver.analysis.health.explanation.course import find_course
+from raftmon.driver.analysis.health.explanation.course import TroubleCourse, find_course
 from raftmon.driver.analysis.health.explanation.repeats import find_crash, find_extent
-from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse, TroubleOrigin
+from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleOrigin
 from raftmon.driver.analysis.health.record import HealthFinding
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
-from raftmon.driver.analysis.health.visibility.timing import MOMENT_S
-from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
+from raftmon.driver.analysis.health.visibility.timing import MOMENT_S, PROMPT_S, STALL_S
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
 from raftmon.driver.analysis.health.words import advice
-from raftmon.driver.analysis.health.words.fields import collect_fields
-from raftmon.driver.analysis.health.words.quantities import format_delay, format_period, format_time_of_day
+from raftmon.driver.analysis.health.words.fields import collect_fields, format_delay, format_period, format_time_of_day
 from raftmon.driver.analysis.health.words.wordings import WORDINGS
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import enumerate_nodes, enumerated
@@ -26,6 +25,8 @@ from raftmon.monitor.bottleneck import describe_bottleneck
 from raftmon.setup.util.mechanisms import Mechanism
 
 _MOST_QUOTED_CHARS = 240  # the rules of a directed test take more. The timeline has their texts
+_COUNTER_BITS = 32  # above them, an index may hold an epoch, as in ZooKeeper
+_JUST_BEFORE_S = 0.01  # a member that recovers catches up at once
 _INSIDE_NODES = (Mechanism.DISK, Mechanism.PAUSE)
 _SAY_MORE = (Cause.DEAD, Cause.MOVED)
 """Their own effect says more than that heartbeats went unanswered."""
@@ -38,7 +39,6 @@ _KEEP_ADVICE = (Cause.NO_ENTRIES, Cause.ALARM, Cause.INJECTED)
 def write_finding(traffic: PeerTraffic, trouble: Trouble, *, repeats_fault: bool = False) -> HealthFinding:
     """Return a trouble in words."""
     symptom = trouble.symptom
-    shorten = traffic.network.roster.names.shorten
     fields = collect_fields(traffic, symptom, trouble.member)
     ongoing = find_course(traffic, trouble) is TroubleCourse.ONGOING
     period = find_extent(traffic, trouble)
@@ -46,24 +46,24 @@ def write_finding(traffic: PeerTraffic, trouble: Trouble, *, repeats_fault: bool
     packets = (symptom.evidence.packet, symptom.proof) if symptom.evidence else ()
     start_ns, end_ns = traffic.to_ns(period)
 
-    subject = enumerate_nodes(map(shorten, trouble.members))
+    subject = enumerate_nodes(map(traffic.shorten, trouble.members))
     effect = _describe_effect(traffic, trouble, fields)
     reason, next_step = _explain(traffic, trouble, fields)
     return HealthFinding(
         cause=trouble.cause,
-        member=shorten(trouble.member),
+        member=traffic.shorten(trouble.member),
         start_ns=start_ns,
         end_ns=end_ns,
         symptom=f"{subject} {effect} {_describe_extent(traffic, trouble, period, ongoing=ongoing)}.",
         reason=reason,
         advice=next_step,
-        link=link and (shorten(link[0]), shorten(link[1])),
+        link=link and (traffic.shorten(link[0]), traffic.shorten(link[1])),
         alternatives=trouble.causes[1:],
         packets=tuple(filter(None, packets)),
         ongoing=ongoing,
         injected=quote_injections(trouble.injections) or None,
-        members=tuple(map(shorten, trouble.members)),
-        peers=tuple(map(shorten, trouble.peers)),
+        members=tuple(map(traffic.shorten, trouble.members)),
+        peers=tuple(map(traffic.shorten, trouble.peers)),
         time_of_day=format_time_of_day(traffic, period),
         repeats_fault=repeats_fault,
     )
@@ -76,10 +76,9 @@ def write_remarks(traffic: PeerTraffic, repeats: Sequence[Trouble]) -> tuple[str
     for trouble in repeats:
         if not (_is_evident(trouble) or trouble.is_logged):
             remarks.append(_describe_cause(traffic, trouble, collect_fields(traffic, trouble.symptom, trouble.member)))
-        if lag := _count_unacknowledged(traffic, trouble, find_extent(traffic, trouble)):
+        if lag := _count_unacknowledged(traffic, trouble, find_extent(traffic, trouble).end_s):
             lags[trouble.member] = max(lag, lags.get(trouble.member, 0))
-    shorten = traffic.network.roster.names.shorten
-    remarks += [f"{shorten(member)} {_describe_unacknowledged(lag)}." for member, lag in lags.items()]
+    remarks += [f"{traffic.shorten(member)} {_describe_unacknowledged(lag)}." for member, lag in lags.items()]
     return tuple(dict.fromkeys(remarks))
 
 
@@ -101,7 +100,6 @@ def quote_injections(injections: Sequence[FaultRecord], most_chars: float = math
 
 
 def _describe_effect(traffic: PeerTraffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
-    shorten = traffic.network.roster.names.shorten
     if trouble.episodes > 1:
         return "kept restarting"
     if trouble.cause is Cause.SLOW_MONITOR or _is_general_slowness(trouble):
@@ -110,9 +108,9 @@ def _describe_effect(traffic: PeerTraffic, trouble: Trouble, fields: Mapping[str
         return effect.format_map(fields)
     says_more = trouble.cause in _SAY_MORE or trouble.cause.traits.role in (CauseRole.OPERATION, CauseRole.EFFECT)
     if trouble.ignored_leader and traffic.replications and len(trouble.members) == 1 and not says_more:
-        return f"answered no heartbeat of {shorten(trouble.ignored_leader)}"
+        return f"answered no heartbeat of {traffic.shorten(trouble.ignored_leader)}"
     if trouble.cause in (Cause.UNREACHABLE, Cause.REFUSED) and trouble.peers:
-        return trouble.cause.traits.symptom.format(peer=enumerated(list(map(shorten, trouble.peers))))
+        return trouble.cause.traits.symptom.format(peer=enumerated(list(map(traffic.shorten, trouble.peers))))
     return trouble.cause.traits.symptom.format_map(fields)
 
 
@@ -123,13 +121,26 @@ def _describe_extent(traffic: PeerTraffic, trouble: Trouble, period: Interval, *
         length_s = round(period.end_s, 1) - round(period.start_s, 1)  # agrees with the printed ends
         when = f"{format_period(traffic, period)} ({qualify(f'{length_s:.1f} s', at_least=ongoing)})"
 
-    if count := _count_unacknowledged(traffic, trouble, period):
+    if count := _count_unacknowledged(traffic, trouble, period.end_s):
         return f"{when}, and {_describe_unacknowledged(count)}"
     return when
 
 
-def _count_unacknowledged(traffic: PeerTraffic, trouble: Trouble, period: Interval) -> int:
-    return traffic.count_unacknowledged(trouble.member, period.end_s) if len(trouble.members) == 1 else 0
+def _count_unacknowledged(traffic: PeerTraffic, trouble: Trouble, time_s: float) -> int:
+    """Count the committed entries that a member had not acknowledged, though it may have them. 0 if not visible."""
+    member = trouble.member
+    leaders = traffic.find_leaders(Interval(time_s - STALL_S, time_s))
+    if (
+        len(trouble.members) > 1
+        or member not in traffic.matches
+        or traffic.capture_point not in (None, member, *leaders)
+    ):
+        return 0
+    match = traffic.matches[member].at(time_s - _JUST_BEFORE_S)
+    if Sight.RESPONSE_TERMS not in traffic.sight or not match or match >= traffic.commits.at(time_s - PROMPT_S):
+        return 0
+    commit = traffic.commits.at(time_s)
+    return commit - match if commit >> _COUNTER_BITS == match >> _COUNTER_BITS else 0
 
 
 def _describe_unacknowledged(count: int) -> str:
@@ -151,15 +162,14 @@ def _describe_cause(traffic: PeerTraffic, trouble: Trouble, fields: Mapping[str,
         return f"the {parts} of {whose} members are slow{doubt}. For example, {fact}."
 
     is_guess = len(symptom.sign.causes) > 1 or trouble.cause.traits.role is CauseRole.UNKNOWN
-    if trouble.cause not in replace(symptom, known_causes=()).causes or (
-        is_guess and (trouble.injections or trouble.is_logged)
-    ):
+    is_overruled = trouble.cause not in replace(symptom, known_causes=()).causes
+    if is_overruled or (is_guess and (trouble.injections or trouble.is_logged)):
         return f"{fact}."
 
     text = describe_symptom(symptom, fields)
     if trouble.episodes > 1:
         return f"{fields['member']} starts and ends again and again ({trouble.episodes} times). {text}"
-    if further := [traffic.network.roster.names.shorten(each) for each in trouble.peers if each not in symptom.ends]:
+    if further := [traffic.shorten(each) for each in trouble.peers if each not in symptom.ends]:
         return f"{text} The same holds between {fields['member']} and {enumerated(further)}."
     return text
 

@@ -7,12 +7,11 @@ from collections.abc import Iterable
 
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.explanation.condition import Assessment, LostQuorum
-from raftmon.driver.analysis.health.explanation.course import find_course
-from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse
+from raftmon.driver.analysis.health.explanation.course import TroubleCourse, find_course
+from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.record import NO_PROBLEM, WITHOUT_PACKETS
-from raftmon.driver.analysis.health.visibility.sight import Sight
-from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
-from raftmon.driver.analysis.health.words.quantities import format_delay, format_period
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
+from raftmon.driver.analysis.health.words.fields import format_delay, format_period
 from raftmon.driver.quantities import enumerate_nodes, enumerated
 from raftmon.setup.util.grouping import group_pairs
 
@@ -73,7 +72,7 @@ def _drop_effects(troubles: list[Trouble]) -> list[Trouble]:
 
 
 def _name_members(traffic: PeerTraffic, members: Iterable[str]) -> str:
-    return enumerate_nodes(set(map(traffic.network.roster.names.shorten, members)))
+    return enumerate_nodes(set(map(traffic.shorten, members)))
 
 
 def _join_first(parts: list[str]) -> str:
@@ -98,11 +97,8 @@ def _list_troubles(traffic: PeerTraffic, troubles: list[Trouble]) -> str:
     for label, alike in by_label.items():
         subjects = {subject for each in alike for subject in each.list_places(traffic)}
         periods = sorted(each.period for each in alike)
-        is_in_turn = (
-            len(subjects) > 1
-            and len(periods) > 1
-            and all(one.end_s < other.start_s for one, other in itertools.pairwise(periods))
-        )
+        are_apart = all(one.end_s < other.start_s for one, other in itertools.pairwise(periods))
+        is_in_turn = len(subjects) > 1 and len(periods) > 1 and are_apart
         parts.append(f"{_name_members(traffic, subjects)} ({label}{', one after the other' if is_in_turn else ''})")
     return enumerated(parts)
 
@@ -132,8 +128,8 @@ def _describe_course(assessment: Assessment) -> str:
 
 
 def _describe_leader(traffic: PeerTraffic) -> str:
-    group = "" if Sight.ONE_GROUP in traffic.sight else f" the {traffic.group_name}"
-    return f"{_name_members(traffic, [str(traffic.last_leader)])} leads{group}"
+    group = "" if len(traffic.groups) == 1 else f" the {traffic.group_name}"
+    return f"{traffic.shorten(str(traffic.last_leader))} leads{group}"
 
 
 def _describe_leaderless_group(traffic: PeerTraffic) -> str:
@@ -145,10 +141,10 @@ def _describe_leaderless_group(traffic: PeerTraffic) -> str:
 def _describe_missing_leader(traffic: PeerTraffic) -> str:
     """Say that no leader is seen, but only if the recording would show one."""
     has_heartbeats = traffic.is_etcd or traffic.heartbeat_s
-    if not has_heartbeats or Sight.PAIRED | Sight.ONE_GROUP | Sight.BOTH_DIRECTIONS not in traffic.sight:
+    if not has_heartbeats or len(traffic.groups) > 1 or Sight.PAIRED | Sight.BOTH_DIRECTIONS not in traffic.sight:
         return ""
     if here := traffic.capture_point:
-        return f"At the end, {_name_members(traffic, [here])} follows no leader; the others may have one."
+        return f"At the end, {traffic.shorten(here)} follows no leader; the others may have one."
     return "No leader is seen at the end."
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from raftmon.driver.analysis.health.symptoms.signs import Sign
+from raftmon.driver.analysis.health.symptoms.symptom import Sign
 from raftmon.driver.analysis.health.words import advice
 
 
@@ -21,7 +21,7 @@ class Wording:
 
 
 _REFUSAL = "port {port} of {member} refuses every connection from {peer} ({seen})"
-_ICMP = "{source} gets the ICMP error that {target} cannot be reached ({seen})"
+_ABSENCE = "no packet is from or to {stated}, the address that --node gives for {member}"
 _ERROR = '{target} rejects the requests of {source} with "{stated}" ({seen})'
 _HANDSHAKES = "TLS handshakes from {source} to {target} fail ({seen})"
 _HANG_UPS = (
@@ -30,13 +30,11 @@ _HANG_UPS = (
 )
 _RETRANSMISSIONS = "{source} retransmits without an acknowledgement ({seen})"
 _ROUND_TRIP = "TCP's round trip takes {delay}{instead} ({seen})"
-_SILENCE = "{member} sends nothing, while its kernel acknowledges data ({seen})"
 _STALLS = "{member} stalls for {delay}, while its kernel acknowledges in time ({seen})"
 _CALLS = "{target} keeps connections to {source} (packet {packet}), but gets none from {source}"
 _TRANSFER = "the leadership transfer from {peer} to {member} failed"
 _BLACK_HOLE = "large packets from {source} to {target} vanish (an MTU black hole)"
 _SNAPSHOT = "the snapshot that {source} sends to {member} does not complete"
-_CLOCK = Wording(fact="its responses to probes state the time ({seen})", check=advice.CLOCK)
 
 WORDINGS = {
     Sign.LOGGED_DOWNTIME: Wording(fact="{member} had no process", check=advice.DEAD),
@@ -64,8 +62,11 @@ WORDINGS = {
         check=advice.QUOTA,
         repair=advice.FREE_SPACE,
     ),
-    Sign.CLOCK_BEHIND: replace(_CLOCK, claim="the clock of {member} is {delay} behind that of its peers"),
-    Sign.CLOCK_AHEAD: replace(_CLOCK, claim="the clock of {member} is {delay} ahead of that of its peers"),
+    Sign.CLOCK: Wording(
+        claim="the clock of {member} is {delay} {stated} that of its peers",
+        fact="its responses to probes state the time ({seen})",
+        check="Compare `date -u` on the members, and check the time service of {member}.",
+    ),
     Sign.HELD_MESSAGES: Wording(
         effect="had {stated} {acted} on its link with {peer}",
         fact="a rule {acted} {stated} from {source} to {target} ({seen})",
@@ -78,21 +79,19 @@ WORDINGS = {
     ),
     Sign.NO_ROUTE: Wording(
         claim="{target} is unreachable, so its host is down or cut off",
-        fact=_ICMP,
+        fact="{source} gets the ICMP error that {target} cannot be reached ({seen})",
         check="Check that the host of {target} is up. Run `ip route get {target_host}` and `ip neighbour show "
         "{target_host}` on {source}.",
     ),
     Sign.NO_PACKETS: Wording(
         fact="the capture has no packet of {member} in that time",
         remark="It may be cut off, or it and the capturing member may stand still.",
-        check=advice.OWN_LINK,
+        check="Check `ip -s link` and the kernel's log on {member}, and its port on the switch.",
     ),
     Sign.UNHEARD: Wording(
         fact="no packet of {target} reaches {source}, which keeps running",
         check=advice.ROUTE,
     ),
-    Sign.REMOVED: Wording(fact="{member} was removed"),
-    Sign.NO_LONGER_DIALLED: Wording(fact="the peers of {member} cease to dial it, as after its removal"),
     Sign.LEADER_REMOVED: Wording(
         effect="left the cluster without a leader",
         fact="{member} led until it was removed",
@@ -123,17 +122,14 @@ WORDINGS = {
         check="Look up the peer URL of {member} with `etcdctl member list`, and connect to it from {peer}.",
     ),
     Sign.ABSENT: Wording(
-        fact="no packet is from or to {stated}, the address that --node gives for {member}",
+        fact=_ABSENCE,
         remark="Its host is down or cut off, it is not a member, or the address is wrong.",
         check="Check the address with `etcdctl member list`, and that the host is up. Capture with `-i any` and `or "
         "icmp or icmp6` to see the errors that its peers get.",
     ),
-    Sign.PERHAPS_OUT_OF_SIGHT: Wording(
-        fact="no packet is from or to {stated}, the address that --node gives for {member}"
-    ),
+    Sign.PERHAPS_OUT_OF_SIGHT: Wording(fact=_ABSENCE),
     Sign.REFUSES_WHILE_RUNNING: Wording(
-        fact="port {port} of {member} refuses every connection from {peer} ({seen}), although {member} is running "
-        "(packet {proof})",
+        fact=_REFUSAL + ", although {member} is running (packet {proof})",
         check=advice.FIREWALL,
     ),
     Sign.REFUSES_AFTER_EXIT: Wording(
@@ -338,7 +334,11 @@ WORDINGS = {
         fact="it carries a constant {rate}, and drops the rest ({seen})",
         check=advice.BANDWIDTH,
     ),
-    Sign.SILENCE: Wording(claim="the process of {member} is paused or frozen", fact=_SILENCE, check=advice.CPU),
+    Sign.SILENCE: Wording(
+        claim="the process of {member} is paused or frozen",
+        fact="{member} sends nothing, while its kernel acknowledges data ({seen})",
+        check=advice.CPU,
+    ),
     Sign.BRIEF_SILENCE: Wording(
         claim="the process of {member} is paused or frozen, or waits for its disk",
         fact="{member} sends nothing, although a message is due ({seen})",

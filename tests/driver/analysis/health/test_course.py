@@ -7,8 +7,7 @@ import pytest
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.condition import assess
-from raftmon.driver.analysis.health.explanation.course import find_course
-from raftmon.driver.analysis.health.explanation.trouble import TroubleCourse
+from raftmon.driver.analysis.health.explanation.course import TroubleCourse, find_course
 from raftmon.driver.analysis.health.symptoms.detectors import observe
 from raftmon.driver.analysis.health.visibility.reading import read_clusters
 from raftmon.driver.storage.recording import Recording

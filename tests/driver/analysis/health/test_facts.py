@@ -9,8 +9,7 @@ import pytest
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.side_effects import drop_side_effects
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.cli import main
 from raftmon.monitor.packets.capture_reader import read_capture
 

@@ -6,8 +6,7 @@ from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.ranking import rank_troubles
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 
 
 def make_trouble(sign, period, member):

@@ -8,8 +8,8 @@ import pytest
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Citation
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
-from raftmon.driver.analysis.health.symptoms.signs import Sign
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.symptoms.membership import LEAVING
+from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.analysis.health.visibility.reading import read_clusters
 from raftmon.driver.analysis.health.words.findings import write_finding
 from raftmon.driver.analysis.health.words.wordings import WORDINGS
@@ -78,7 +78,7 @@ def test_harmful_advice_is_recognized(advice):
 
 
 def test_every_sign_has_its_words_and_only_causes_that_look_alike():
-    assert set(WORDINGS) == set(Sign)
+    assert set(WORDINGS) == set(Sign) - set(LEAVING)  # these are only facts
     assert all({sign.causes[0], other} in INDISTINGUISHABLE for sign in Sign for other in sign.causes[1:])
 
 
