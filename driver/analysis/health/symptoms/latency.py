@@ -31,7 +31,8 @@ _BULK_BYTES = 3000  # in flight
 def find_slow_links(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which nearly all round trips of a link were long, or far longer than usual."""
     floors_s = {link: trips.quantile(FLOOR) for link, trips in traffic.round_trips.items() if trips}
-    usual_s = min((floors_s[link] + floors_s[link[::-1]] for link in floors_s if link[::-1] in floors_s), default=1.0)
+    both_ways_s = (floors_s[link] + floors_s[link[::-1]] for link in floors_s if link[::-1] in floors_s)
+    usual_s = min(both_ways_s, default=np.inf)
     limit_s = min(_SLOW_S, max(_NOTICEABLE_S, _CONTRAST * usual_s))
 
     for link, floor_s in floors_s.items():

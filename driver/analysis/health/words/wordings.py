@@ -20,7 +20,7 @@ class Wording:
     effect: str = ""  # by default, that of the cause
 
 
-_REFUSAL = "port {port} of {member} refuses every connection from {peer} ({seen})"
+_REFUSAL = "port {port} of {member} refuses connections from {peer} ({seen})"
 _ABSENCE = "no packet is from or to {stated}, the address that --node gives for {member}"
 _ERROR = '{target} rejects the requests of {source} with "{stated}" ({seen})'
 _HANDSHAKES = "TLS handshakes from {source} to {target} fail ({seen})"
@@ -57,7 +57,7 @@ WORDINGS = {
     Sign.ALARM_SIZED_ENTRIES: Wording(
         effect="kept logging what looks like an alarm",
         claim="the database has probably reached its quota",
-        fact="the entries have the size of the alarm NOSPACE ({seen}), and none is large enough for an ordinary put",
+        fact="most entries have the size of the alarm NOSPACE ({seen})",
         remark="TLS hides their content, and puts of about ten bytes would look the same.",
         check=advice.QUOTA,
         repair=advice.FREE_SPACE,
@@ -99,7 +99,7 @@ WORDINGS = {
     ),
     Sign.STATES_OTHER_ADDRESS: Wording(
         claim="{member} has moved",
-        fact="it states {stated} in its peer URL ({seen}), but sends from another address, and no peer reaches it",
+        fact="it states {stated} in its peer URL ({seen}), where nothing answers, but sends from another address",
         check=advice.PEER_URL,
         repair=advice.UPDATE_URL,
     ),
@@ -284,7 +284,7 @@ WORDINGS = {
     ),
     Sign.MOST_PEERS_REFUSE: Wording(
         claim="a firewall probably rejects the traffic of {source}, for {peers} refuse it at the same time",
-        fact="port {port} of {target} refuses every connection from {source} ({seen})",
+        fact="port {port} of {target} refuses connections from {source} ({seen})",
         check=advice.FIREWALL,
     ),
     Sign.LOSS_ONE_WAY: Wording(
@@ -313,16 +313,14 @@ WORDINGS = {
         check=advice.MTU,
     ),
     Sign.SLOW_ONE_WAY: Wording(
-        claim="the link from {source} to {target} is slow, and the other direction is not",
-        fact=_ROUND_TRIP,
-        check=advice.LATENCY,
+        claim="the link from {source} to {target} is slow", fact=_ROUND_TRIP, check=advice.LATENCY
     ),
     Sign.SLOW_ROUND_TRIP: Wording(
         claim="the link between {source} and {target} is slow", fact=_ROUND_TRIP, check=advice.LATENCY
     ),
     Sign.STEADY_DISTANCE: Wording(
         fact="the round trip between {source} and {target} is a steady {delay}",
-        remark="That is below the heartbeat interval of {usual}, and usual between zones or regions.",
+        remark="That is below a heartbeat interval of {usual}, and usual between zones or regions.",
     ),
     Sign.QUEUE: Wording(
         claim="the link from {source} to {target} is too narrow",
@@ -459,7 +457,7 @@ WORDINGS = {
     Sign.NO_MESSAGES: Wording(
         effect="did not answer {peer}",
         claim="unknown",
-        fact="{member} sends no Raft message to {peer} from packet {packet} on",
+        fact="{member} sends {peer} neither heartbeats nor replies from packet {packet} on",
         check=advice.LOGS,
     ),
     Sign.LACKS_ENTRIES: Wording(
