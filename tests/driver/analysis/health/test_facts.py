@@ -7,9 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from raftmon.driver.analysis.health.columns.series import Interval
+from raftmon.driver.analysis.health.explanation.patterns import join_patterns
 from raftmon.driver.analysis.health.explanation.side_effects import drop_side_effects
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.visibility.run import RunRecords
 from raftmon.driver.cli import main
 from raftmon.monitor.packets.capture_reader import read_capture
 
@@ -104,3 +106,14 @@ def test_a_trouble_of_one_link_of_the_capturing_member_explains_nothing_on_anoth
 
     troubles = [make_trouble(Sign.REFUSES_WHILE_RUNNING, "m2"), make_trouble(Sign.BLACKOUT, peer)]
     assert len(drop_side_effects(SimpleNamespace(capture_point="m1", is_from_monitor=False), troubles)) == kept
+
+
+@pytest.mark.parametrize(("deaths", "episodes"), [(2, [1, 1]), (3, [3])])
+def test_a_member_that_keeps_restarting_has_one_trouble(deaths, episodes):
+    symptoms = [Symptom(Sign.REFUSES_AFTER_EXIT, Interval(5 * each, 5 * each + 2)) for each in range(deaths)]
+    troubles = [Trouble(causes=each.causes, members=("m1",), period=each.period, symptom=each) for each in symptoms]
+    traffic = SimpleNamespace(members=["m1", "m2"], is_from_monitor=False, run=RunRecords())
+
+    joined = join_patterns(traffic, troubles)
+    assert [each.episodes for each in joined] == episodes
+    assert joined[-1].period.end_s == symptoms[-1].period.end_s
