@@ -143,8 +143,8 @@ SILENCES = {
     Sign.NO_ROUTE: "ICMP reported no route to it",
     Sign.NOTHING_LEAVES: "it acknowledged nothing, and closed no connection",
     Sign.PEER_UNHEARD: "it acknowledged nothing, and closed no connection",
-    Sign.NO_PACKETS: "it closed no connection",
-    Sign.UNHEARD: "it closed no connection",
+    Sign.NO_PACKETS: "no packet of its host was seen",
+    Sign.UNHEARD: "no packet of its host was seen",
 }
 """The signs of a member that wrote nothing, and what its host did meanwhile."""
 
