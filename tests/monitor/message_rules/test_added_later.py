@@ -41,6 +41,7 @@ CAPTURES = {
     "consul": "hashicorp-raft-1.1.2",
     "dqlite": "dqlite-1.11.5",
     "kafka": "kafka-4.1.1",
+    "dragonboat": "dragonboat-4",
 }
 
 

@@ -22,7 +22,8 @@ VIOLATION = {"valid": "invalid", "checkers": {"invariants": {"valid": "invalid",
 
 def test_every_system_with_a_codec_has_programs_large_values_and_overlapping_kills():
     packages = [import_module(f"raftmon.adapters.{folder}") for folder in FOLDERS]
-    assert {next(iter(package.SYSTEMS)) for package in packages if hasattr(package, "CODECS")} == set(CASES)
+    with_server = [package for package in packages if hasattr(package, "SYSTEMS")]  # Dragonboat is a library
+    assert {next(iter(package.SYSTEMS)) for package in with_server if hasattr(package, "CODECS")} == set(CASES)
     for cases in CASES.values():
         operations = {operation for case in cases for operation in case.operations}
         assert {play_generated_program, common.write_large_values, common.overlap_kills} <= operations
