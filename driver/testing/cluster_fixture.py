@@ -274,7 +274,7 @@ class TestCluster:
 
     def _require_visible_leader(self) -> None:
         # If messages are read and none is a leader's, the servers may have failed to elect one.
-        if self.inner.hides_leader() and not self.inner.has_read_message():
+        if self.inner.hides_leader() and not self.has_read_message():
             raise LeaderHidden("neither the adapter nor a codec reports a leader")
 
     def find_leader(self, *, group: str | int | None = None) -> str | None:
@@ -285,6 +285,10 @@ class TestCluster:
     def find_busiest_group(self) -> str:
         """Return the default group of ``leader``. Empty if there is only one group, or if the adapter chooses it."""
         return self.inner.find_busiest_group()
+
+    def has_read_message(self) -> bool:
+        """Whether any message between the nodes has been decoded."""
+        return self.inner.has_read_message()
 
     def term(self, *, timeout_s: float = 30.0) -> int:
         """Return the leader's term, or 0 if the system has no terms. If there is no leader, wait for it."""

@@ -67,6 +67,9 @@ class World:
     def find_busiest_group(self):
         return "b"
 
+    def has_read_message(self):
+        return self.fault != "TLS"
+
     def find_leader(self, *, group):
         assert group == "b"
         return "n1"
@@ -195,6 +198,7 @@ EVERY_NODE = multi_client.test_every_node_serves_its_clients
         (CREATE, "no cas", NotApplicable, "no cas"),
         (MONITOR, "", str, "2 packets queued, 2 messages read, 0 changed"),
         (MONITOR, "no codec", str, "2 packets queued, 0 changed"),
+        (MONITOR, "TLS", str, "2 packets queued, no message read"),
         (MONITOR, "dropped", RuleBroken, "changed packets"),
         (MONITOR, "modified", RuleBroken, "changed packets"),
         (MONITOR, "delayed", RuleBroken, "changed packets"),

@@ -31,7 +31,7 @@ INTERNAL_MEMBERS = {
     "Application": "__init__",
     "Load": "__init__ close check_progress restore_rules",
     "TestClients": "__init__",
-    "TestCluster": "__init__ close seed_choices fault_count",
+    "TestCluster": "__init__ close seed_choices fault_count has_read_message",
     "TestHistory": "__init__",
     "TestMembers": "__init__",
     "TestMonitor": "__init__ close node begin add_given switch_set_up take_acts kill start stop",
