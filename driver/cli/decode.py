@@ -57,7 +57,7 @@ def _print_rule_results(result: dict[str, Any]) -> None:
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Decode a capture into a database, and print a summary. Return 1 if a rule of Raft was broken."""
+    """Decode a capture into a database, and print a summary. Return 1 if a rule of Raft was broken, 2 if it may be."""
     if arguments.output is None and is_stream(arguments.file):
         raise InputError(f"give -o FILE: where to write the record of {name_of_input(arguments.file)}")
     target = arguments.output or default_target(arguments.file)
@@ -99,4 +99,6 @@ def main(arguments: argparse.Namespace) -> int:
         if not result["messages"]:
             print(f"note: no Raft message was found in {name_of_input(arguments.file)}")
         print(f"written to {target}")
-    return 1 if result["violations"] else 0
+    if result["violations"]:
+        return 1
+    return 2 if result["conformance"]["unproven"] else 0

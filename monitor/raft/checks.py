@@ -133,6 +133,7 @@ class MessageChecks:
                 "deviations": checker.deviations,
                 "excused": checker.tampering.excused,
                 "left_out": checker.left_out,
+                "unproven": sorted(checker.unproven),
                 "rules": rules,
             },
         }

@@ -33,6 +33,7 @@ class Rule:
     - ``applies``: whether a system has the features that the check needs.
     - ``occasion``: when the rule is at stake, which ``Stakes`` must count. None if that is whenever it is checked.
     - ``needs_whole_record``: the check concludes from a message that was *not* sent, so a gap in the recording ends it.
+    - ``needs_same_disk``: the check holds a node to what its first witness shows, which a new disk makes it forget.
     - ``relies_on_parts``: the rule is not checked if the codec is unsure of one of these.
     - ``relies_on_content``: kinds of messages. After a forged or rewritten one, a correct node may seem to break it.
     - ``relies_on_loss``: the same for a message that was recorded as dropped, and delivered later.
@@ -44,6 +45,7 @@ class Rule:
     applies: Callable[[Variant, Channel], bool]
     occasion: str | None
     needs_whole_record: bool
+    needs_same_disk: bool
     relies_on_parts: tuple[Part, ...]
     relies_on_content: tuple[str, ...]
     relies_on_loss: tuple[str, ...]

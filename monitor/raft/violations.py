@@ -15,7 +15,7 @@ LIMITS: dict[str, str] = {invariant.name: invariant.unseen for invariant in CLUS
 
 
 class Witness(NamedTuple):
-    """One message of a counter-example."""
+    """One message of a counter-example. ``opened_ns`` is when its connection was opened, and is not stored."""
 
     time_ns: int
     first_packet: int
@@ -23,6 +23,7 @@ class Witness(NamedTuple):
     sentence: str
     source: str | None = None
     term: int = 0
+    opened_ns: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +39,13 @@ class Violation:
 def witness_of(message: RaftMessage) -> Witness:
     """Return the message as a witness."""
     return Witness(
-        message.time_ns, message.first_packet, message.last_packet, message.sentence(), message.source, message.term
+        message.time_ns,
+        message.first_packet,
+        message.last_packet,
+        message.sentence(),
+        message.source,
+        message.term,
+        message.channel.opened_ns,
     )
 
 
@@ -74,4 +81,4 @@ def sent_together(fact: Fact, answer: RaftMessage) -> bool:
 def fact_witness(fact: Fact, more: str = "") -> Witness:
     """Return the message of a fact as a Witness. ``more`` is appended to its description."""
     sentence = f"{fact.kind} {fact.source}->{fact.target} term {fact.term}{more}"
-    return Witness(fact.time_ns, fact.first_packet, fact.last_packet, sentence, fact.source, fact.term)
+    return Witness(fact.time_ns, fact.first_packet, fact.last_packet, sentence, fact.source, fact.term, fact.opened_ns)

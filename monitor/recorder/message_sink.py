@@ -95,9 +95,10 @@ class MessageRecord:
     ) -> None:
         """``names`` maps IP addresses to node names. If ``live``, the file can be read at any time. ``ports`` are the
         servers' ports to decode (None: all). ``codecs`` are the protocols. ``run_notes`` tell the checks
-        what no message shows.
+        what no message shows. A recording that is neither live nor that of a run is a foreign capture.
         """
         self.decoder = Decoder(names, ports=ports, codecs=codecs, forgiving=True)
+        self._is_foreign = not live and (run_notes is None or run_notes.read_restarts() is None)
         self._begin_checks()
         if run_notes is not None:
             self.decoder.directory.incarnations.told = run_notes.read_data_changes
@@ -123,6 +124,7 @@ class MessageRecord:
     def _begin_checks(self) -> None:
         directory = self.decoder.directory
         self.checks = MessageChecks(directory.renamed, directory.incarnations, variants_of(self.decoder.codecs))
+        self.checks.conformance.is_foreign = self._is_foreign
 
     def packet(self, number: int, time_ns: int, data: bytes, comment: str | None, delivered: bool | None) -> int:
         """Decode a packet, store and check the messages that it completes, and return their number.
@@ -289,6 +291,9 @@ class MessageRecord:
         self.store.add_states(self.decoder.now_ns, self.checks.tracker)
         self._check_all_entries_sent()
         self._withdraw_doubted()
+        if self._is_foreign:
+            for violation in self.checks.conformance.withdraw_unproven():
+                self.store.remove_violation(violation)
 
         result = self.summary()
         self.store.set_meta(

@@ -143,6 +143,8 @@ class Invariants:
             sentence = f"the recording is incomplete, and in the recorded part {violations[0]['sentence']}"
         elif not messages:
             sentence = "no Raft message was seen on the wire"
+        elif (meta.get("conformance") or {}).get("unproven"):
+            sentence = "; ".join(caveats)
         elif corrections:
             sentence = "; ".join(describe_doubts(meta))
             remedy = f"{'; '.join(corrections)} ({locate('docs/reference/raft-by-names.md')})"

@@ -14,8 +14,8 @@ from raftmon.monitor.raft.voters cimport Candidacy
 cpdef bint own_term(RaftMessage message) except -1
 
 cdef class ConformanceChecker(InvariantChecker):
-    cdef public dict variants, deviations, _pre_candidacies, _coverage_doubts
-    cdef public bint complete
+    cdef public dict variants, deviations, unproven, _pre_candidacies, _coverage_doubts
+    cdef public bint complete, is_foreign
     cdef public object missing, tampering
     cdef public Stakes stakes
 

@@ -343,7 +343,10 @@ class MessageStore:
     def add_violation(self, violation: Violation, *, names_group: bool = False) -> None:
         """Queue a violated invariant. With ``names_group``, its sentence ends with its Raft group."""
         sentence = violation.sentence + (f" (group {violation.group})" if names_group and violation.group else "")
-        witnesses = orjson.dumps([witness._asdict() for witness in violation.witnesses]).decode()
+        rows = [witness._asdict() for witness in violation.witnesses]
+        for row in rows:
+            del row["opened_ns"]
+        witnesses = orjson.dumps(rows).decode()
         time_ns = violation.witnesses[-1].time_ns
         self._queue("violations", None, time_ns, violation.group, violation.invariant, sentence, witnesses)
 

@@ -48,6 +48,28 @@ def test_what_the_old_member_said_is_not_held_against_the_new_one(rule: str) -> 
     assert broken(record, Incarnations(lambda: {"n9": [7_000_000], last.source: [9_000_000]})) == [*both, rule]
 
 
+@pytest.mark.parametrize("rule", ["vote_log", "term_remembered", "ack_kept", "one_role"])
+def test_a_foreign_capture_cannot_rule_out_a_new_disk_behind_a_new_connection(rule: str) -> None:
+    *before, last = FORGED[rule]
+    incarnations = Incarnations()
+    incarnations.restarts = lambda: log_of_restarts({})
+    checker = ConformanceChecker({}, incarnations, variants_of())
+    for one in (*before, reopened(last, 8_000_000)):
+        checker.feed(one)
+
+    assert [violation.invariant for violation in checker.withdraw_unproven()] == [rule]
+    assert "where a restart with a new disk would explain that n2" in checker.left_out[rule]
+
+
+def test_a_node_that_contradicts_itself_on_one_connection_has_kept_its_disk() -> None:
+    checker = ConformanceChecker({}, Incarnations(), variants_of())
+    for one in FORGED["ack_kept"]:
+        checker.feed(one)
+
+    assert checker.withdraw_unproven() == []
+    assert [violation.invariant for violation in checker.violations] == ["ack_kept"]
+
+
 def test_the_old_member_s_last_words_are_not_held_against_the_new_one() -> None:
     """Its kernel sends them on after the new one has spoken."""
     record = [append(5, 10), append(5, 11), reopened(dataclasses.replace(ACK, index=10), 8_000_000)]

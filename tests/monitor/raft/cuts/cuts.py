@@ -16,6 +16,8 @@ from raftmon.monitor.recorder.message_sink import MessageRecord
 
 DATA = Path(__file__).with_name("data")
 OMISSIONS = ("begins late", "ends early", "has a gap", "loses packets", "on one host")
+TRACELESS = ("lacks a connection", "on two hosts")
+"""Omissions after which a capture may still look complete."""
 _VIOLATIONS = "SELECT invariant, sentence FROM violations ORDER BY id"
 
 
@@ -58,11 +60,18 @@ def cut(packets, omission, random):
     if omission == "loses packets":
         share = random.choice([0.001, 0.01, 0.1])
         return f"loses {share:.1%}", [packet for packet in packets if random.random() >= share]
+    if omission == "lacks a connection":
+        lost = name_connection(random.choice(packets))
+        return f"lacks {sorted(lost)}", [packet for packet in packets if name_connection(packet) != lost]
 
-    # A host captures all that it sends, and what reaches it.
-    host = random.choice(sorted({packet.source for packet in packets}))
-    kept = [packet for packet in packets if packet.source == host or (packet.target == host and not packet.was_dropped)]
-    return f"on {host}", kept
+    senders = sorted({packet.source for packet in packets})
+    hosts = random.sample(senders, 2) if omission == "on two hosts" else [random.choice(senders)]
+    return f"on {' and '.join(hosts)}", capture_on(hosts, packets)
+
+
+def capture_on(hosts, packets):
+    """Return the merged captures of these hosts. A host captures all that it sends, and what reaches it."""
+    return [each for each in packets if each.source in hosts or (each.target in hosts and not each.was_dropped)]
 
 
 def draw(packets, seed):
@@ -77,31 +86,20 @@ def draw(packets, seed):
     return " and ".join(descriptions), packets
 
 
-def lacks_a_connection(whole, packets):
-    """Whether a connection is missing entirely, although its link is captured before and after it."""
-    connections = set(map(name_connection, packets))
-    links = {(packet.source, packet.target) for packet in packets}
-    return any(
-        name_connection(packet) not in connections and (packet.source, packet.target) in links
-        for packet in whole
-        if packets[0].time_ns < packet.time_ns < packets[-1].time_ns and not packet.was_dropped
-    )
-
-
 def name_connection(packet):
     return frozenset([(packet.source, packet.data[20:22]), (packet.target, packet.data[22:24])])
 
 
-def find_violations(packets, recording="", *, is_named=False):
+def find_violations(packets, recording="", *, is_named=False, is_own=False):
     """Return the stored violations and the summary of a plain capture, which has no comments and no log of a run.
 
-    ``is_named``: whether the user gives the nodes' names.
+    ``is_named``: whether the user gives the nodes' names. ``is_own``: read the packets as raftmon's recorder does.
     """
     names = {f"10.{net}.{host}.2": f"n{host}" for net in (77, 78) for host in range(1, 7)} if is_named else None
     codecs = all_codecs(["raft"]) if recording.startswith("raft") else BUILT_IN  # that codec reads only on request
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "messages.sqlite")
-        record = MessageRecord(path, names, live=False, codecs=codecs, clock="utc", wall_offset_ns=0)
+        record = MessageRecord(path, names, live=is_own, codecs=codecs, clock="utc", wall_offset_ns=0)
         for number, packet in enumerate(packets, start=1):
             record.packet(number, packet.time_ns, packet.data, None, None)
         summary = record.finish()

@@ -7,13 +7,14 @@ says to unmodified servers. ``data/bugs/`` has directed tests of etcd with one s
 """
 
 import os
+from random import Random
 
 import pytest
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
-from raftmon.monitor.raft.conformance.rules import WHOLE_RECORD
-from tests.monitor.raft.cuts.cuts import DATA, draw, find_violations, lacks_a_connection, load
+from raftmon.driver.cli import main
+from tests.monitor.raft.cuts.cuts import DATA, TRACELESS, capture_on, cut, draw, find_violations, load
 
 pytestmark = pytest.mark.extended
 
@@ -46,11 +47,21 @@ def test_a_whole_capture_of_a_valid_run_is_complete_and_has_no_violation(recordi
 def test_no_cut_of_a_valid_run_has_a_violation(recording, seed, is_named):
     description, packets = draw(load(recording), seed)
 
-    violations, summary = find_violations(packets, recording, is_named=is_named)
+    violations, _ = find_violations(packets, recording, is_named=is_named)
 
-    if violations and summary["conformance"]["complete"] and lacks_a_connection(load(recording), packets):
-        # It left no trace, and messages that were not sent look the same. All other rules must still hold.
-        violations = [violation for violation in violations if violation.partition(":")[0] not in WHOLE_RECORD]
+    assert violations == [], f"{recording} {description}"
+
+
+@pytest.mark.parametrize("omission", TRACELESS)
+@pytest.mark.parametrize("recording", VALID)
+@pytest.mark.timeout(120 + 10 * CUTS)
+@settings(max_examples=CUTS, phases=[Phase.generate], database=None)
+@given(seed=st.integers(0, 2**32))
+def test_no_omission_that_leaves_no_trace_makes_a_violation(recording, omission, seed):
+    description, packets = cut(load(recording), omission, Random(seed))
+
+    violations, _ = find_violations(packets, recording, is_named=True)
+
     assert violations == [], f"{recording} {description}"
 
 
@@ -63,7 +74,29 @@ def test_no_cut_of_a_valid_run_has_a_violation(recording, seed, is_named):
         ("commits_without_majority", "commit_majority"),
     ],
 )
-def test_a_whole_capture_of_a_seeded_bug_shows_it(bug, rule):
-    violations, _ = find_violations(load(f"bugs/{bug}"))
+def test_raftmon_s_own_recording_of_a_seeded_bug_shows_it(bug, rule):
+    violations, _ = find_violations(load(f"bugs/{bug}"), is_own=True)
 
     assert rule in [violation.partition(":")[0] for violation in violations]
+
+
+def test_a_foreign_capture_shows_a_bug_that_its_messages_prove():
+    violations, _ = find_violations(load("bugs/votes_twice"))
+
+    assert "one_vote" in [violation.partition(":")[0] for violation in violations]
+
+
+def test_a_foreign_capture_leaves_a_bug_unknown_that_only_missing_messages_suggest(tmp_path, capsys):
+    capture = DATA / "bugs" / "commits_without_majority.pcapng.zst"
+
+    assert main(["decode", str(capture), "-o", str(tmp_path / "messages.sqlite")]) == 2
+
+    output = capsys.readouterr().out
+    assert "per-node rules: none broken" in output
+    assert "where a connection that was not captured would explain that n2, leader of term 2, committed" in output
+
+
+def test_two_followers_of_five_do_not_show_a_leader_that_acts_alone():
+    violations, summary = find_violations(capture_on(["10.77.4.2", "10.77.5.2"], load("etcd")), is_named=True)
+
+    assert (violations, summary["conformance"]["unproven"]) == ([], ["commit_majority"])
