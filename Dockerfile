@@ -17,7 +17,7 @@ RUN python3 -m venv .venv \
     > requirements.txt \
  && .venv/bin/pip install --no-cache-dir -q -c constraints.txt -r requirements.txt
 # raftmon/ holds a symbolic link to each of the folders beside it, and what is installed is that package.
-COPY pyproject.toml README.md LICENSE ./
+COPY pyproject.toml README.md CHANGELOG.md LICENSE ./
 COPY raftmon raftmon
 COPY adapters adapters
 COPY docs docs

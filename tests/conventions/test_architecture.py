@@ -73,6 +73,7 @@ def test_the_package_holds_a_link_to_each_room_and_its_public_modules_alone():
     assert set(entries) == {
         *ROOMS,
         "docs",
+        "CHANGELOG.md",
         "__init__.py",
         "__main__.py",
         "py.typed",

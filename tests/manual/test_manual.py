@@ -5,13 +5,12 @@ from __future__ import annotations
 import importlib
 import importlib.util
 import re
-from collections import Counter
 from pathlib import Path
 
 import pytest
 
 from raftmon.driver.cli.commands import COMMANDS, command_module
-from tests.support.manual_pages import FENCED, list_written_pages, split_first_test
+from tests.support.manual_pages import FENCED, list_broken_links, list_written_pages, split_first_test, without_code
 from tests.tools.pages import MADE
 
 ROOT = Path(__file__).parents[2]
@@ -33,10 +32,6 @@ def page_id(page: Path) -> str:
     return str(page.relative_to(ROOT))
 
 
-def without_code(text: str) -> str:
-    return re.sub(r"^    .*$", "", FENCED.sub("", text), flags=re.MULTILINE)
-
-
 def code(text: str) -> list[str]:
     """Every line of a block, joined where it ends in a backslash, and every piece of code inside a sentence."""
     blocks = [block for language, block in FENCED.findall(text) if language != "text"]
@@ -45,23 +40,9 @@ def code(text: str) -> list[str]:
     return [*lines, *INLINE.findall(without_code(text))]
 
 
-def anchors(page: Path) -> set[str]:
-    """The places that GitHub makes of the headings."""
-    headings = re.findall(r"^#+ (.+)$", FENCED.sub("", page.read_text()), re.MULTILINE)
-    counts = Counter(re.sub(r"[^\w\- ]", "", heading.lower()).strip().replace(" ", "-") for heading in headings)
-    repeated = {f"{anchor}-{number}" for anchor, count in counts.items() for number in range(1, count)}
-    return {*counts, *repeated}
-
-
 @pytest.mark.parametrize("page", [*PAGES, *REFERENCE, ROOT / "CHANGELOG.md"], ids=page_id)
 def test_every_link_leads_somewhere(page: Path) -> None:
-    broken = []
-    for link in re.findall(r"\]\(([^)\s]+)\)", without_code(page.read_text())):
-        name, _, place = link.partition("#")
-        target = page.parent / name if name else page
-        if not link.startswith("http") and (not target.exists() or (place and place not in anchors(target))):
-            broken.append(link)
-    assert broken == []
+    assert list_broken_links(page) == []
 
 
 @pytest.mark.parametrize("page", PAGES, ids=page_id)

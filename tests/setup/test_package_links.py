@@ -43,4 +43,5 @@ def test_an_edit_of_a_copied_folder_is_kept_and_named(tmp_path, capsys, name):
 
 
 def test_every_link_of_the_package_is_known():
-    assert {path.name for path in (ROOT / "raftmon").iterdir() if path.is_symlink()} == set(TOP_FOLDERS)
+    links = {path.name for path in (ROOT / "raftmon").iterdir() if path.is_symlink()}
+    assert links == {*TOP_FOLDERS, "CHANGELOG.md"}  # only the build of a wheel reads the link to the changelog

@@ -28,6 +28,7 @@ import yaml
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.process import sandbox
 from raftmon.setup.version import read_version
+from tests.support.manual_pages import list_broken_links
 
 ROOT = Path(__file__).parents[2]
 ROOMS = ("monitor", "adapters", "driver", "setup", "examples", "docs")
@@ -199,6 +200,15 @@ def test_the_wheel_holds_every_module_once_and_nothing_at_the_top_but_raftmon(bu
     files = (file for room in ROOMS for file in (ROOT / room).rglob("*") if file.is_file() and file.suffix not in made)
     data = {f"raftmon/{file.relative_to(ROOT)}" for file in files}
     assert {*data, "raftmon/py.typed"} <= set(names)
+
+
+@pytest.mark.slow
+def test_every_link_of_the_installed_manual_leads_into_the_wheel(built: Path, tmp_path: Path) -> None:
+    (wheel,) = built.glob("*.whl")
+    shutil.unpack_archive(wheel, tmp_path, "zip")
+    pages = sorted((tmp_path / "raftmon").rglob("*.md"))
+    assert len(pages) >= len([*(ROOT / "docs").rglob("*.md")])
+    assert [(page.name, link) for page in pages for link in list_broken_links(page)] == []
 
 
 @pytest.mark.slow

@@ -1,6 +1,7 @@
 """The pages of the manual that people write. The others are generated from the code."""
 
 import re
+from collections import Counter
 from pathlib import Path
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -11,6 +12,29 @@ _GENERATED_MARK = "<!-- `make docs` generates this page"
 def list_written_pages(docs: Path = DOCS) -> list[Path]:
     """Return the pages in all folders of the manual, except the generated ones."""
     return [page for page in sorted(docs.rglob("*.md")) if _GENERATED_MARK not in page.read_text()[:300]]
+
+
+def without_code(text: str) -> str:
+    return re.sub(r"^    .*$", "", FENCED.sub("", text), flags=re.MULTILINE)
+
+
+def anchors(page: Path) -> set[str]:
+    """The places that GitHub makes of the headings."""
+    headings = re.findall(r"^#+ (.+)$", FENCED.sub("", page.read_text()), re.MULTILINE)
+    counts = Counter(re.sub(r"[^\w\- ]", "", heading.lower()).strip().replace(" ", "-") for heading in headings)
+    repeated = {f"{anchor}-{number}" for anchor, count in counts.items() for number in range(1, count)}
+    return {*counts, *repeated}
+
+
+def list_broken_links(page: Path) -> list[str]:
+    """Return a page's relative links whose file or heading does not exist."""
+    broken = []
+    for link in re.findall(r"\]\(([^)\s]+)\)", without_code(page.read_text())):
+        name, _, place = link.partition("#")
+        target = page.parent / name if name else page
+        if not link.startswith("http") and (not target.exists() or (place and place not in anchors(target))):
+            broken.append(link)
+    return broken
 
 
 def list_blocks(page: str, language: str) -> list[str]:
