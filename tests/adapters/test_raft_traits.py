@@ -52,4 +52,4 @@ def test_etcd_gets_short_timers_unless_the_user_sets_one(options: dict[str, Any]
 def test_the_manual_has_every_trait() -> None:
     page = (Path(__file__).parents[2] / "docs" / "reference" / "python-systems.md").read_text()
 
-    assert [trait.name for trait in fields(RaftTraits) if f"`{trait.name}`" not in page] == []
+    assert [trait.name for trait in fields(RaftTraits) if f"`{trait.name}=" not in page] == []

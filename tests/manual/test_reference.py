@@ -88,6 +88,13 @@ def test_a_member_of_a_public_base_class_is_described_only_there() -> None:
     assert page.count("Return the partition, by default the key") == 1
 
 
+def test_a_long_list_of_fields_is_not_repeated_for_their_defaults() -> None:
+    page = generate_page("python-scenario.md")
+    assert "- `nodes=3`, `client_hosts=1`: the number of" in page
+    assert "`client_hosts: int" not in page
+    assert "- `report: str = ''`" in page  # no item of the list begins with this field
+
+
 def test_an_action_is_explained_by_its_class() -> None:
     delay = generate_page("python-rules.md").partition("## delay\n")[2].partition("\n##")[0]
     assert "- `jitter_ms: float" in delay

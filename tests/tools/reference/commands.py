@@ -6,6 +6,7 @@ It does not use argparse's own layout, which differs between versions of Python.
 from __future__ import annotations
 
 import argparse
+import re
 import textwrap
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -24,7 +25,7 @@ _MIN_COMMANDS = 3
 _COMMON = "[the common options](#common-options)"
 _DEFAULT_TITLES = ("positional arguments", "options")
 WITH_OPTIONS = (*GROUPS[0].commands, *GROUPS[1].commands, "check")
-"""The commands that run and read a cluster. The others get only their summary and one example."""
+"""The commands that run and read a cluster. The others get only their purpose and exit status."""
 
 
 def describe_commands() -> Iterator[str]:
@@ -35,10 +36,7 @@ def describe_commands() -> Iterator[str]:
         "`raftmon COMMAND --help` has the options of every command, and more examples."
     )
 
-    yield "\n".join(
-        f"- To {group.purpose}: " + ", ".join(f"[{name}](#raftmon-{name})" for name in group.commands)
-        for group in GROUPS
-    )
+    yield "\n".join(f"- To {group.purpose}: " + ", ".join(map(_link_command, group.commands)) for group in GROUPS)
 
     parsers = {name: import_module(command_module(name)).parser() for name in COMMANDS}
     common = _find_common_options(parsers[name] for name in WITH_OPTIONS)
@@ -56,12 +54,20 @@ def describe_commands() -> Iterator[str]:
 
     yield "## Other commands"
     yield "For their options, run `raftmon COMMAND --help`."
-    for name, parser in parsers.items():
-        if name not in WITH_OPTIONS:
-            summary, examples = _split_description(parser)
-            yield f"### {parser.prog}"
-            yield from summary
-            yield format_code(examples[0], "text")
+    rows = [_summarize_command(parser) for name, parser in parsers.items() if name not in WITH_OPTIONS]
+    yield format_table(("command", "what it does", "exit status"), rows)
+
+
+def _link_command(name: str) -> str:
+    return f"[{name}](#raftmon-{name})" if name in WITH_OPTIONS else f"[{name}](#other-commands)"
+
+
+def _summarize_command(parser: argparse.ArgumentParser) -> tuple[str, str, str]:
+    """Return a command's name, the first sentence of its help, and its exit statuses if the help has them."""
+    description = parser.description or ""
+    purpose = re.split(r"(?<=\.)\s", description)[0]
+    statuses = description.partition("Exit status: ")[2].partition("\n")[0]
+    return f"`{parser.prog}`", purpose, statuses
 
 
 def describe_command(parser: argparse.ArgumentParser, shared: Mapping[str, Sequence[Row]]) -> Iterator[str]:

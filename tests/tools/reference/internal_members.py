@@ -1,6 +1,8 @@
 """The members of public classes that the reference leaves out, because only raftmon itself has a use for them."""
 
 INTERNAL_MEMBERS = {
+    # raftmon.checkers
+    "Result": "from_row to_row",
     # raftmon.codecs
     "Codec": "takes_rules can_forge speaks",
     "CodecTap": "rule_unit",

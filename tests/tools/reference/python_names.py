@@ -23,6 +23,10 @@ from tests.tools.reference.python_layout import FIRST_MEMBERS, ON_SHARED_PAGE, S
 _ROOT = Path(__file__).parents[3]
 _LONGEST_VALUE = 80
 _FIELD_DESCRIPTION = re.compile(r"^(?:- )?``(\w+)``(?::|\n)((?: +.*(?:\n|$))+)", re.MULTILINE)
+_NAMED_FIELD = r"``(\w+)(\([^`]*\))?``"
+_DESCRIBED_FIELDS = re.compile(rf"^(?:- )?{_NAMED_FIELD}(?:, {_NAMED_FIELD})*(?=:|$)", re.MULTILINE)
+_MIN_DESCRIBED_FIELDS = 20
+"""If a docstring lists this many fields, a second list of them is too far from their descriptions."""
 PUBLIC_MODULES = sorted(path.stem for path in (_ROOT / "raftmon").glob("[a-z]*.py"))
 SHARED_PAGE = "python-other.md"
 _NOT_EXPORTED = {"systems": {"AdapterHooks": "raftmon.adapters.hooks"}}
@@ -150,6 +154,7 @@ def _describe_class(name: str, definition: Definition, on_page: Mapping[str, Def
         yield format_code(_format_signature(name, definition.statement), "python")
 
     docstring, members = _move_field_descriptions(definition.docstring, members)
+    docstring, members = _move_defaults(docstring, members)
     yield format_docstring(docstring)
     for internal in _list_internal_members(definition):
         members.pop(internal, None)
@@ -188,6 +193,25 @@ def _move_field_descriptions(docstring: str, members: Mapping[str, Definition]) 
 
     described = {name: members[name]._replace(docstring=" ".join(text.split())) for name, text in descriptions.items()}
     return rest, {**members, **described}
+
+
+def _move_defaults(docstring: str, members: Mapping[str, Definition]) -> tuple[str, dict[str, Definition]]:
+    """If a class's docstring has a long list of fields, write their defaults there, and return the other members."""
+    others = dict(members)
+
+    def add_default(named: re.Match[str]) -> str:
+        name, parameters = named.groups()
+        match others.get(name):
+            case Definition(statement=ast.AnnAssign(value=ast.expr() as value), docstring=""):
+                del others[name]
+                default = ast.unparse(value).replace("field(default_factory=dict)", "{}")
+                return named[0] if parameters else f"``{name}={default}``"
+        return named[0]
+
+    merged = _DESCRIBED_FIELDS.sub(lambda names: re.sub(_NAMED_FIELD, add_default, names[0]), docstring)
+    if len(members) - len(others) < _MIN_DESCRIBED_FIELDS:
+        return docstring, dict(members)
+    return merged, others
 
 
 def _find_bases_on_page(definition: Definition, on_page: Mapping[str, Definition]) -> Iterator[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from raftmon.driver.checkers.registry import CHECKERS
@@ -14,8 +14,8 @@ from tests.driver.checkers.scenarios.groups import GROUPS
 from tests.tools.reference.markdown import format_code, format_names, format_prose, format_table
 
 _REST_IS_GENERATED = "<!-- `make docs` writes the rest. -->"
-_MIN_FAULTS = 3
-"""An option is explained above the table if this many faults share it."""
+_MIN_USES = 3
+"""An option is explained above the table if this many faults or workloads share it."""
 _WORKLOAD_NOTES = Path(__file__).with_name("workload_notes.md")
 _CHECKED = {
     "register": "the registers are linearizable",
@@ -44,20 +44,31 @@ def describe_faults() -> Iterator[str]:
     yield f"NODES is a node's name, or one of {format_names(SELECTORS)}."
 
     faults = fold_faults()
-    uses = Counter((key, option.help) for kind in faults.values() for key, option in kind.options.items())
-    # The most frequent meaning of a name comes last, and so replaces the others.
-    common = {key: meaning for (key, meaning), count in uses.most_common()[::-1] if count >= _MIN_FAULTS}
-    yield "Unless a row says otherwise, these options mean the same in all faults:"
-    yield "\n".join(f"- `{key}`: {meaning}" for key, meaning in sorted(common.items()))
+    common = _find_common_options(
+        (key, option.help) for kind in faults.values() for key, option in kind.options.items()
+    )
+    yield from _describe_common_options(common, "faults")
 
     rows = []
     for name, kind in sorted(faults.items()):
-        options = [
-            f"`{key}={option.default}`" + ("" if common.get(key) == option.help else f": {option.help}")
-            for key, option in kind.options.items()
-        ]
+        options = [_describe_option(key, option.default, option.help, common) for key, option in kind.options.items()]
         rows.append((f"`{name}`", summarize_fault(name, kind), "\n".join(options), ", ".join(list_fault_needs(kind))))
     yield format_table(("fault", "what it does", "options and their defaults", "needs"), rows)
+
+
+def _find_common_options(options: Iterable[tuple[str, str]]) -> dict[str, str]:
+    """Return the meanings of the options that several rows share, given each use of an option with its meaning."""
+    # The most frequent meaning of a name comes last, and so replaces the others.
+    return {key: meaning for (key, meaning), count in Counter(options).most_common()[::-1] if count >= _MIN_USES}
+
+
+def _describe_common_options(common: Mapping[str, str], plural: str) -> Iterator[str]:
+    yield f"Unless a row says otherwise, these options mean the same in all {plural}:"
+    yield "\n".join(f"- `{key}`: {meaning}" for key, meaning in sorted(common.items()))
+
+
+def _describe_option(key: str, default: object, meaning: str, common: Mapping[str, str]) -> str:
+    return f"`{key}={default}`" + ("" if common.get(key) == meaning else f": {meaning}")
 
 
 def write_checkers(page: str) -> str:
@@ -111,9 +122,13 @@ def describe_workloads() -> Iterator[str]:
         "[The table of systems](systems.md) shows where each works. `raftmon list workloads` lists them too."
     )
 
+    common = _find_common_options(option for kind in WORKLOADS.values() for option in kind.options.items())
+    yield from _describe_common_options(common, "workloads")
+
     rows = []
     for name, kind in WORKLOADS.items():
-        options = [f"`{key}={parameter.default}`: {kind.options[key]}" for key, parameter in kind.parameters().items()]
+        parameters = kind.parameters().items()
+        options = [_describe_option(key, value.default, kind.options[key], common) for key, value in parameters]
         rows.append((f"`{name}`", kind.summary, _CHECKED[name], "\n".join(options)))
     yield format_table(("workload", "what clients do", "what is checked", "options and their defaults"), rows)
     yield _WORKLOAD_NOTES.read_text().strip()
