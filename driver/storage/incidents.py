@@ -22,7 +22,7 @@ _BRIEF_S = 0.5  # a difference that gets no line of its own
 
 
 class PhaseKind(StrEnum):
-    """What was awaited in a part of an incident. docs/reference/incidents.md has the evidence for each."""
+    """What was awaited in a part of an incident. docs/reference/incidents.md explains each kind."""
 
     FAULT = "fault"
     NO_QUORUM = "no-quorum"

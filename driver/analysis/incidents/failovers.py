@@ -1,4 +1,7 @@
-"""Divides the time between two leaders into the election timeout, failed elections, and the one that was won."""
+"""Divides the time between two leaders into the election timeout, failed elections, and the one that was won.
+
+If a node deposes the leader with a later term, the cause is the fault that had kept that node from the leader.
+"""
 
 from __future__ import annotations
 

@@ -54,7 +54,7 @@ _PRECEDENCE = {
         PhaseKind.CLIENT_TIMEOUT, PhaseKind.CLIENTS_IDLE, PhaseKind.RESTART, PhaseKind.ERRORS, PhaseKind.FAULT,
     ),
 }  # fmt: skip
-"""If several obstacles stop the service at once, the first names the phase. docs/reference/incidents.md has it too."""
+"""If several obstacles stop the service at once, the first names the phase."""
 _NEED_A_LEADER = (PhaseKind.CATCH_UP, PhaseKind.RECONNECTION)
 _OF_ONE_GROUP = (
     PhaseKind.NO_MAJORITY, PhaseKind.ELECTION_TIMEOUT, PhaseKind.FAILED_ELECTIONS, PhaseKind.ELECTION,

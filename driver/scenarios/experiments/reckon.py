@@ -1,4 +1,8 @@
-"""reckon's experiments in raftmon's terms. docs/reference/reckon.md has the sources."""
+"""reckon's experiments in raftmon's terms. docs/reference/reckon.md lists the differences.
+
+The arguments follow commit df17d81 of https://github.com/Cjen1/reckon. Pre-vote and the intermittent failures follow
+its commit 4c53078 of March 2021, because df17d81's source lacks working versions of them.
+"""
 
 from __future__ import annotations
 

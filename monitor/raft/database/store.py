@@ -39,7 +39,7 @@ __all__ = ["MessageStore", "open_store", "text_of"]
 _TRANSACTION = 50_000  # messages per transaction if there are no readers
 
 KEPT_VALUE = 256
-_LARGEST = (1 << 63) - 1
+_LARGEST = (1 << 63) - 1  # SQLite's limit. A larger number, as in a forged message, is stored as this one
 MOST_TIMES = 16  # the same entry is written; a leader may send the same thousand entries a thousand times
 MAX_SENT = 40_000
 _ROWS_PER_INSERT = 32  # older versions of SQLite allow 999 parameters

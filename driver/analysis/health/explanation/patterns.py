@@ -35,7 +35,10 @@ def _join_restarts(troubles: list[Trouble], member: str) -> list[Trouble]:
 
 
 def _join_slow_members(traffic: PeerTraffic, troubles: list[Trouble], causes: tuple[Cause, ...]) -> list[Trouble]:
-    """Join the slow disks, or the slow processes, of all members into one trouble with the first of the causes."""
+    """Join the slow disks, or the slow processes, of all members into one trouble with the first of the causes.
+
+    If all disks are equally slow, only the followers may have a symptom. The finding then names only them.
+    """
     slow = [each for each in troubles if each.cause.traits.is_slowness and len(each.members) == 1]
     slow = [each for each in slow if not {each.cause, *each.symptom.causes}.isdisjoint(causes)]
     if not slow:
