@@ -7,28 +7,24 @@ checksum-neutral prefixes, RFC 6296). Otherwise checksums are updated incrementa
 
 from __future__ import annotations
 
-import functools
 import ipaddress
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from raftmon.monitor.config import MonitorConfig
+from raftmon.monitor.packets.checksums import readdress
 from raftmon.monitor.packets.headers import (
-    IPV4_ADDRESSES,
-    IPV4_CHECKSUM,
     IPV4_PAIR_BYTES,
-    IPV6_ADDRESSES,
     address_pair,
-    is_later_ipv4_fragment,
     locate_transport,
 )
 from raftmon.monitor.packets.view import ACK, SYN, TCP, UDP
+from raftmon.setup.speedups.loader import fastest
 from raftmon.setup.topology import Link
 
 _MAX_CONNECTIONS = 65_536
-_NO_CHANGE = 0xFFFF  # a zero of ones' complement
 _SHORTEST = {TCP: 20, UDP: 8}  # headers
-_CHECKSUM_OFFSET = {TCP: 16, UDP: 6}
+_readdress_fast = fastest(readdress)  # it takes only ``bytes``
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,72 +52,6 @@ class DialledConnection(NamedTuple):
     port: int
     dialled: int
     first: int | None
-
-
-def _word_sum(data: bytes) -> int:
-    return int.from_bytes(data, "big") % 0xFFFF  # 2**16 = 1 modulo 2**16 - 1: the ones' complement sum
-
-
-@functools.lru_cache(maxsize=4096)
-def _find_change(old: bytes, new: bytes) -> int:
-    """Return ~m + m' of RFC 1624: what replacing ``old`` with ``new`` adds to a ones' complement sum."""
-    return 0xFFFF - _word_sum(old) + _word_sum(new)
-
-
-def is_neutral(old: bytes, new: bytes) -> bool:
-    """Whether replacing ``old`` with ``new`` (both of even length) leaves an Internet checksum valid."""
-    return _find_change(old, new) == _NO_CHANGE
-
-
-def _update_checksum(packet: bytearray, offset: int, change: int) -> None:
-    """Update the checksum at ``offset`` by RFC 1624, equation 3: HC' = ~(~HC + ~m + m')."""
-    total = 0xFFFF - (packet[offset] << 8 | packet[offset + 1]) + change
-    checksum = -total % 0xFFFF  # the complement of ``total`` with its carries added back
-    packet[offset] = checksum >> 8
-    packet[offset + 1] = checksum & 0xFF
-
-
-def readdress(data: bytes, addresses: bytes) -> bytes:
-    """Return the IP packet with other ``addresses`` (source and destination, 8 or 32 bytes), and updated checksums.
-
-    A valid checksum stays valid, a wrong one stays wrong by the same amount. Only the first fragment of a datagram has
-    a transport checksum. A header that is too short for one is left unchanged. With IPv6, the transport checksum is
-    updated only if the transport header follows directly.
-    """
-    is_ipv4 = len(addresses) == IPV4_PAIR_BYTES
-    start = IPV4_ADDRESSES.start if is_ipv4 else IPV6_ADDRESSES.start
-    end = start + len(addresses)
-    old = data[start:end]
-    if old == addresses or len(old) < len(addresses):  # a rule may have cut the header
-        return data
-    change = _find_change(old, addresses)
-    if change == _NO_CHANGE:
-        return data[:start] + addresses + data[end:]
-
-    packet = bytearray(data)
-    packet[start:end] = addresses
-    if is_ipv4:
-        _update_checksum(packet, IPV4_CHECKSUM.start, change)
-    if not (is_ipv4 and is_later_ipv4_fragment(data)):
-        _update_transport_checksum(packet, change)
-    return bytes(packet)
-
-
-def _update_transport_checksum(packet: bytearray, change: int) -> None:
-    """Update the TCP or UDP checksum in place, after the word sum of the packet's addresses has changed."""
-    header_length, protocol = locate_transport(packet)
-    if protocol not in _CHECKSUM_OFFSET:
-        return
-
-    start = header_length + _CHECKSUM_OFFSET[protocol]
-    end = start + 2
-    is_absent = protocol == UDP and packet[start:end] == b"\0\0"  # RFC 768: a UDP sender may leave it out
-    if len(packet) < end or is_absent:
-        return
-
-    _update_checksum(packet, start, change)
-    if protocol == UDP and packet[start:end] == b"\0\0":
-        packet[start:end] = b"\xff\xff"  # the other form of zero, which does not mean "absent"
 
 
 class AddressBook:
@@ -240,7 +170,7 @@ class AddressBook:
     def recorded(self, link_id: int, data: bytes) -> bytes:
         """Return a packet of a link, which has arrival addresses, with those of the recording."""
         real = self._recorded.get((link_id, data[0] >> 4)) if data else None
-        return data if real is None else readdress(data, real)
+        return data if real is None else _readdress_fast(data, real)
 
 
 def _ports(data: bytes) -> tuple[int, int] | None:

@@ -1,6 +1,8 @@
 """Writes pcapng (draft-ietf-opsawg-pcapng): raw IP packets, named interfaces, nanosecond times, comments.
 
 ``PcapngWriter`` only returns bytes. Its caller writes them, and so decides when complete blocks reach the disk.
+
+This file is also compiled where that can be done, with the types in ``_pcapng_writer.pxd``.
 """
 
 from __future__ import annotations

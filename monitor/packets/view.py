@@ -7,10 +7,10 @@ other protocol. No input raises an exception: missing fields are None, and ``mal
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable
 from struct import Struct, pack
 from typing import Any
 
+from raftmon.monitor.packets.checksums import internet_checksum
 from raftmon.monitor.packets.headers import (
     IPV4_CHECKSUM,
     IPV4_HEADER_BYTES,
@@ -33,7 +33,6 @@ URG = 0x20
 Connection = tuple[tuple[str, int], tuple[str, int]]
 
 _IPV4 = Struct("!BxHxxHBB").unpack_from  # version and header length, total length, fragment, ttl, protocol
-_IPV4_FOR_SUM = Struct("!BxHxxHxBxxQ").unpack_from  # the same without ttl, and both addresses as one number
 _IPV6 = Struct("!xxxxHBB").unpack_from  # payload length, next header, hop limit
 _TCP = Struct("!HHIIBBH").unpack_from
 _PORTS = Struct("!HH").unpack_from
@@ -340,19 +339,6 @@ def take_scapy_packets(view: PacketView) -> tuple[Any, ...]:
 
 
 _CHECKSUM_AT = {TCP: 16, UDP: 6, ICMP: 2, ICMPV6: 2}  # offset in the transport header
-_MIN_HEADER_BYTES = {TCP: 20, UDP: 8}
-
-
-def internet_checksum(data: bytes) -> int:
-    """Return the complement of the ones' complement sum of 16-bit words. An odd length is padded with a zero."""
-    if len(data) & 1:
-        data += b"\0"
-    # 2**16 is 1 modulo 0xFFFF, so the data as one large integer has the same remainder as the sum of its words.
-    total = int.from_bytes(data, "big")
-    word_sum = total % 0xFFFF
-    if word_sum == 0 and total != 0:
-        word_sum = 0xFFFF  # a ones' complement sum is zero only if all words are
-    return 0xFFFF - word_sum
 
 
 def _pseudo_header(data: bytes, version: int, protocol: int, length: int) -> bytes:
@@ -377,34 +363,6 @@ def transport_sum_is_valid(data: bytes) -> bool | None:
         return None  # UDP's checksum is optional, and zero means none
     pseudo = _pseudo_header(data, view.version or 4, protocol, view.end - start)
     return internet_checksum(pseudo + data[start : view.end]) == 0
-
-
-def completed(data: bytes, compute_checksum: Callable[[bytes], int] = internet_checksum) -> bytes:
-    """Return the packet with its transport checksum, if the sender left that to the network card.
-
-    The kernel then stores only the sum of the pseudo header (CHECKSUM_PARTIAL, linux/skbuff.h).
-    """
-    # Only complete TCP and UDP packets in IPv4 are considered.
-    if len(data) < IPV4_HEADER_BYTES:
-        return data
-    first_byte, total_length, fragment, protocol, addresses = _IPV4_FOR_SUM(data)
-    if first_byte >> 4 != 4 or fragment & 0x3FFF or total_length != len(data):  # 0x3FFF: more fragments, and offset
-        return data
-    start = (first_byte & 15) * 4
-    length = total_length - start
-    if start < IPV4_HEADER_BYTES or protocol not in _MIN_HEADER_BYTES or length < _MIN_HEADER_BYTES[protocol]:
-        return data
-
-    offset = start + _CHECKSUM_AT[protocol]
-    partial_sum = (addresses + protocol + length) % 0xFFFF or 0xFFFF  # as in ``internet_checksum``
-    if data[offset] << 8 | data[offset + 1] != partial_sum:
-        return data
-
-    # The field already holds the pseudo header's sum, so the segment's own bytes are enough.
-    checksum = compute_checksum(data[start:])
-    if protocol == UDP and checksum == 0:  # RFC 768: zero would mean "none"
-        checksum = 0xFFFF
-    return data[:offset] + checksum.to_bytes(2, "big") + data[offset + 2 :]
 
 
 def repaired(data: bytes) -> bytes:

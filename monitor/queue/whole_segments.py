@@ -16,8 +16,9 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 
 from raftmon.monitor.packets.addresses import LinkRoute
+from raftmon.monitor.packets.checksums import completed
 from raftmon.monitor.packets.headers import IPV4_HEADER_BYTES, IPV4_PAIR_BYTES, is_ipv4_fragment
-from raftmon.monitor.packets.view import FIN, PSH, TCP, completed
+from raftmon.monitor.packets.view import FIN, PSH, TCP
 from raftmon.monitor.queue.kernel_path import find_networks, find_passable_routes
 from raftmon.monitor.splice.segments import build, parse
 from raftmon.setup.network.firewall import choose_content_queue

@@ -3,6 +3,8 @@
 A frame is a head (``time_ns`` u64, link id u16, length of the packet u16, length of what was sent u16, length of the
 comment u16, flags u8; little-endian) and those three byte strings. ``PipeBacklog`` keeps what does not fit in the pipe.
 If the backlog is full, whole batches are lost and counted.
+
+This file is also compiled where that can be done, with the types in ``_pipe.pxd``.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ import struct
 import termios
 from array import array
 from collections import Counter, deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from operator import itemgetter
 from typing import NamedTuple
@@ -115,7 +117,7 @@ class FrameBatch(NamedTuple):
             _, _, data_size, sent_size, comment_size, _ = FRAME_HEAD.unpack_from(self.chunk, start)
             end += FRAME_HEAD.size + data_size + sent_size + comment_size
 
-        last = PipeFrame(*next(FrameDecoder().feed(self.chunk[start:])))
+        last = PipeFrame(*FrameDecoder().feed(self.chunk[start:])[0])
         comment = ", ".join(filter(None, (take_comment(last.time_ns), last.comment)))
         return self._replace(chunk=self.chunk[:start] + encode([last._replace(comment=comment)]))
 
@@ -174,9 +176,10 @@ class FrameDecoder:
         """Return the number of bytes of an incomplete frame."""
         return len(self._rest)
 
-    def feed(self, data: bytes) -> Iterator[tuple[int, int, bytes, str, bool, bytes | None]]:
-        """Yield each frame that ``data`` completes, as a tuple of PipeFrame's fields, which is faster than objects."""
+    def feed(self, data: bytes) -> list[tuple[int, int, bytes, str, bool, bytes | None]]:
+        """Return the frames that ``data`` completes, as tuples of PipeFrame's fields, which are faster than objects."""
         buffer = self._rest + data if self._rest else data
+        frames = []
         offset = 0
         end = len(buffer)
         header_size = FRAME_HEAD.size
@@ -193,12 +196,13 @@ class FrameDecoder:
             sent = buffer[data_end:sent_end] if flags & SENT_DIFFERS else None
             comment = buffer[sent_end:stop].decode(errors="replace") if comment_length else ""
             offset = stop
-            yield time_ns, link_id, packet, comment, flags & DELIVERED != 0, sent
+            frames.append((time_ns, link_id, packet, comment, flags & DELIVERED != 0, sent))
         self._rest = buffer[offset:]
+        return frames
 
 
 def _count_frames(chunk: bytes) -> int:
-    return sum(1 for _ in FrameDecoder().feed(chunk))
+    return len(FrameDecoder().feed(chunk))
 
 
 def open_pipe() -> tuple[int, int]:

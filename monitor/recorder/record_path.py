@@ -1,4 +1,7 @@
-"""Converts the frames from the queue loop to the blocks of ``packets.pcapng``."""
+"""Converts the frames from the queue loop to the blocks of ``packets.pcapng``.
+
+This file is also compiled where that can be done, with the types in ``_record_path.pxd``.
+"""
 
 from __future__ import annotations
 
@@ -6,8 +9,8 @@ from collections import deque
 from typing import NamedTuple
 
 from raftmon.monitor.packets.addresses import AddressBook
+from raftmon.monitor.packets.checksums import completed, internet_checksum
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
-from raftmon.monitor.packets.view import completed, internet_checksum
 from raftmon.monitor.recorder.pipe import NO_LINK, FrameDecoder
 
 _LARGE_BYTES = 4096

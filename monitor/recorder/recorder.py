@@ -28,6 +28,7 @@ from raftmon.monitor.recorder.record_path import RecordPath
 from raftmon.monitor.recorder.undecoded import UndecodedPackets
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import short_place
+from raftmon.setup.speedups.loader import fastest
 
 _WRITE_BYTES = 1 << 18
 _BOARD_NS = 10_000_000  # half of the pipe's batch: each batch is published immediately
@@ -50,7 +51,8 @@ class PcapngFile:
         path = Path(config.folder) / "packets.pcapng"
         versions = {ipaddress.ip_address(host.address).version for host in config.hosts}
         ip_version = versions.pop() if len(versions) == 1 else 0
-        self.writer = PcapngWriter(map(str, (*config.links(), NOBODY)), config.wall_offset_ns, "raftmon", ip_version)
+        interfaces = map(str, (*config.links(), NOBODY))
+        self.writer = fastest(PcapngWriter)(interfaces, config.wall_offset_ns, "raftmon", ip_version)
         try:
             self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
         except OSError as error:
@@ -111,7 +113,7 @@ class Recorder:
         scan: HeadScan | None = None,
     ) -> None:
         self._file: PcapngFile | None = file
-        self._file_reader = RecordPath(book, file.writer)
+        self._file_reader = fastest(RecordPath)(book, file.writer)
         self._undecoded = UndecodedPackets(book.links, file.writer.wall_offset_ns, file.read, self._file_reader.dropped)
         self._sink = sink
         self._clock_ns = clock_ns

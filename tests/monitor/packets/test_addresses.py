@@ -8,7 +8,8 @@ from scapy.layers.inet6 import IPv6
 from scapy.packet import Raw
 
 from raftmon.monitor.config import MonitorConfig
-from raftmon.monitor.packets.addresses import AddressBook, is_neutral, readdress
+from raftmon.monitor.packets.addresses import AddressBook
+from raftmon.monitor.packets.checksums import is_neutral, readdress
 from raftmon.setup.topology import Link, Topology
 
 BOOK = AddressBook(MonitorConfig.of_topology(Topology.star(3), Path("/x"), monotonic_ns=1, wall_ns=2))

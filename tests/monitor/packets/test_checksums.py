@@ -10,7 +10,8 @@ from scapy.layers.inet6 import ICMPv6EchoRequest, IPv6, IPv6ExtHdrHopByHop
 from scapy.packet import Raw
 from scapy.utils import checksum
 
-from raftmon.monitor.packets.view import internet_checksum, repaired, transport_sum_is_valid, with_payload
+from raftmon.monitor.packets.checksums import internet_checksum
+from raftmon.monitor.packets.view import repaired, transport_sum_is_valid, with_payload
 
 HEADS = {
     "tcp": IP(src="10.0.0.1", dst="10.0.0.2") / TCP(options=[("MSS", 1460)]),

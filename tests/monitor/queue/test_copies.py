@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftmon.monitor.packets.view import internet_checksum, repaired
+from raftmon.monitor.packets.checksums import internet_checksum
+from raftmon.monitor.packets.view import repaired
 from raftmon.monitor.queue.copies import Copies
 from raftmon.monitor.queue.kernel_path import in_order
 from raftmon.monitor.recorder.pipe import FrameDecoder, PipeFrame, encode
