@@ -238,6 +238,8 @@ class Decoder:
         channel = message.channel
         if channel.system in self._shardable and (channel.server_port or clues) and not message.group:
             self.groups.add(message, {PORT: str(channel.server_port), CONNECTION: str(channel.stream), **clues})
+        elif self.groups.may_rename:
+            self.groups.count_early(message)
 
     def _group_of(self, channel: Channel) -> str:
         """Return the group of a channel. Each cluster in a capture is a separate group."""

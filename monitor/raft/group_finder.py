@@ -173,6 +173,7 @@ class GroupFinder:
         self._evidence: dict[tuple[str, str], _Evidence] = {}  # by a group, and a clue that may divide it further
         self._clue_names: dict[str, None] = {}  # in the order of their preference
         self._early: list[tuple[RaftMessage, Clues]] = []
+        self._early_count = 0
         self._early_bytes = 0
         self._own_values: set[str] = set()
         for clue in self._chosen:
@@ -190,9 +191,14 @@ class GroupFinder:
         """Set the group of a message, and learn from it."""
         if self.may_rename:
             self._early.append((message, clues))
-            self._early_bytes += message.size
         self._learn(message, clues)
-        if len(self._early) > _MAX_EARLY_MESSAGES or self._early_bytes > _MAX_EARLY_BYTES:
+        self.count_early(message)
+
+    def count_early(self, message: RaftMessage) -> None:
+        """Count a message toward the limits of ``may_rename``. Callers keep the messages of all systems."""
+        self._early_count += 1
+        self._early_bytes += message.size
+        if self._early_count > _MAX_EARLY_MESSAGES or self._early_bytes > _MAX_EARLY_BYTES:
             self.may_rename = False
             self._early.clear()
 

@@ -13,6 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.raft import group_finder
 from raftmon.monitor.raft.database.query import Filter, cluster_now, select_messages, statistics
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.database.where import parse_where
@@ -327,3 +329,13 @@ def test_a_record_knows_when_nodes_started_with_other_data(tmp_path):
     record = MessageRecord(tmp_path / "m.sqlite", live=False, run_notes=RunNotes(tmp_path / "events.jsonl"))
     assert record.decoder.directory.incarnations.began() == [(5, "n1")]
     record.finish()
+
+
+@pytest.mark.parametrize(("limit", "keeps_messages"), [(10, False), (1_000_000, True)])
+def test_messages_of_an_unsharded_system_are_not_kept_for_ever(tmp_path, monkeypatch, limit, keeps_messages):
+    monkeypatch.setattr(group_finder, "_MAX_EARLY_MESSAGES", limit)
+    record = MessageRecord(tmp_path / "m.sqlite", live=False)
+    for packet in read_capture(HEAD):
+        record.packet(packet.number, packet.time_ns, packet.data, None, None)
+    assert record.finish()["messages"] > 10
+    assert bool(record._early) == keeps_messages
