@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from raftmon.monitor.raft.cluster_state import NewestLeader
 from raftmon.monitor.raft.message import LEADER_KINDS, MessageHead
-from raftmon.monitor.raft.tracker import NewestLeader
 from raftmon.monitor.rules.conditions import ROLES, Links, Match, leaves
 from raftmon.monitor.rules.conditions.messages import HeadTest, head_test
 from raftmon.monitor.rules.language import parse_match

@@ -3,6 +3,8 @@
 A ``HalfStream`` reassembles one direction (RFC 9293, section 3.4). The number of buffered bytes is bounded. If the
 receiver has acknowledged the data of a hole, or if the buffer is full, the hole is reported and the bytes after it are
 delivered.
+
+This file is also compiled where that can be done, with the types in ``_tcp_table.pxd``.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ from bisect import bisect_left
 from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
+from raftmon.monitor.packets.flow import Flow
 from raftmon.monitor.packets.headers import (
     IPV4_ADDRESSES,
     IPV4_HEADER_BYTES,
@@ -23,6 +26,18 @@ from raftmon.monitor.packets.headers import (
     locate_transport,
 )
 from raftmon.monitor.packets.view import TCP
+
+__all__ = [
+    "ByteBudget",
+    "Consumer",
+    "Flow",
+    "HalfStream",
+    "Item",
+    "Segment",
+    "StreamTable",
+    "read_segment",
+    "reverse_key",
+]
 
 _HALF = 0x80000000
 _MAX_PIECES = 4096
@@ -279,35 +294,6 @@ class Consumer(Protocol):
 
     def end(self) -> None:
         """Note that the direction was closed or reset."""
-
-
-class Flow(NamedTuple):
-    """One direction of a connection: its endpoints as text, and whether the capture has its first packet.
-
-    ``opener`` is true for the side that sent the SYN, or else the first captured packet. ``dialled_ns`` is the time
-    of that SYN, or 0 if it is not known.
-    """
-
-    source: str
-    source_port: int
-    target: str
-    target_port: int
-    opener: bool
-    from_start: bool
-    dialled_ns: int = 0
-
-    @property
-    def reverse(self) -> Flow:
-        """The other direction of the same connection."""
-        return Flow(
-            self.target,
-            self.target_port,
-            self.source,
-            self.source_port,
-            not self.opener,
-            self.from_start,
-            self.dialled_ns,
-        )
 
 
 class _Half(HalfStream):

@@ -7,12 +7,13 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any
 
+from raftmon.monitor.raft.cluster_state import ClusterChange
 from raftmon.monitor.raft.conformance.checker import ConformanceChecker
 from raftmon.monitor.raft.conformance.rules import RULES, UNSEEN, WHOLE_RECORD
 from raftmon.monitor.raft.directory import Incarnations
 from raftmon.monitor.raft.inferences import describe_doubts, list_doubted
 from raftmon.monitor.raft.message import RaftMessage
-from raftmon.monitor.raft.tracker import ClusterChange, Tracker
+from raftmon.monitor.raft.tracker import Tracker
 from raftmon.monitor.raft.treatment import Treatment
 from raftmon.monitor.raft.variant import Variant
 from raftmon.monitor.raft.violations import LIMITS, Violation
@@ -80,7 +81,7 @@ class MessageChecks:
         incarnations: Incarnations | None = None,
         variants: Mapping[str, Variant] = MappingProxyType({}),
     ) -> None:
-        self.tracker = Tracker()
+        self.tracker = fastest(Tracker)()
         # The decoder appends to this list the names that a new node has taken over.
         self._replaced: list[str] = incarnations.replaced if incarnations is not None else []
         self.conformance = fastest(ConformanceChecker)(renamed, incarnations, variants)
@@ -95,7 +96,7 @@ class MessageChecks:
         """
         while self._replaced:
             self.tracker.replaced(self._replaced.pop())
-        changes = self.tracker.feed(message, delivered=delivered is not False)
+        changes = self.tracker.feed(message, delivered is not False)
         return changes, self.conformance.feed(message, treatment)
 
     def summary(self) -> dict[str, Any]:

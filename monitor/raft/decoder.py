@@ -22,6 +22,7 @@ from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.setup.plugins.raft_wire import ONE_GROUP, PORT
 from raftmon.setup.plugins.user_code import short_place
+from raftmon.setup.speedups.loader import fastest
 
 __all__ = ["Decoder", "WireEvent"]
 
@@ -107,7 +108,7 @@ class Decoder:
         self.messages = 0
         self.codec_failures = 0
         self.codec_failure = ""
-        self.streams = StreamTable(self._open, failed=self._failed, max_bytes=max_bytes)
+        self.streams = fastest(StreamTable)(self._open, failed=self._failed, max_bytes=max_bytes)
         self._forgiving = forgiving
         self._out: list[RaftMessage] = []  # decoded, and not yet returned
         self._joined = False  # whether the capture lacks the beginning of a connection

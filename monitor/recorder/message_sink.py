@@ -451,6 +451,7 @@ def decode_capture(
             if record.store.waiting >= _FLUSH_MESSAGES:
                 record.flush()
         summary = record.finish()
+        del record  # or else the garbage collector would scan all its tables when it resumes
         for leftover in ("-wal", "-shm"):  # of the record that is replaced: they do not fit the new one
             Path(f"{target.resolve()}{leftover}").unlink(missing_ok=True)
     return {**summary, "notes": [*notes.sentences(), *codec_failures(summary)]}

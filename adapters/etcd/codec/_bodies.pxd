@@ -2,6 +2,7 @@
 
 cimport cython
 
+from raftmon.adapters.etcd.codec._raftpb cimport read_entry, read_message
 from raftmon.monitor.raft.message cimport Channel, Entry, RaftMessage
 
 cdef class Frames:

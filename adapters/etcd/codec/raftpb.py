@@ -2,6 +2,8 @@
 
 Up to 3.5, every scalar is written. 3.6 adds ``vote`` at the end. 3.7 omits fields that are not set. The order is always
 the same, so one regular expression matches all versions. Messages that it does not match are decoded field by field.
+
+This file is also compiled where that can be done, with the types in ``_raftpb.pxd``.
 """
 
 from __future__ import annotations

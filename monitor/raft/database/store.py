@@ -29,9 +29,10 @@ from raftmon.monitor.raft.treatment import Fate, ForgedMessage, Treatment, parse
 from raftmon.setup.errors import InputError, RaftmonError
 
 if TYPE_CHECKING:  # the compiled version has C types of some of these names
+    from raftmon.monitor.raft.cluster_state import ClusterChange, Election
     from raftmon.monitor.raft.decoder import WireEvent
     from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
-    from raftmon.monitor.raft.tracker import ClusterChange, Election, Tracker
+    from raftmon.monitor.raft.tracker import Tracker
     from raftmon.monitor.raft.violations import Violation
 
 __all__ = ["MessageStore", "open_store", "text_of"]

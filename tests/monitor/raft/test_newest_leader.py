@@ -1,4 +1,4 @@
-from raftmon.monitor.raft.tracker import NewestLeader
+from raftmon.monitor.raft.cluster_state import NewestLeader
 
 
 def test_a_newer_term_has_a_new_leader_and_an_older_one_none() -> None:

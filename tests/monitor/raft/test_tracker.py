@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from raftmon.monitor.raft.cluster_state import ClusterChange
 from raftmon.monitor.raft.message import RaftMessage
-from raftmon.monitor.raft.tracker import ClusterChange, Tracker
+from raftmon.monitor.raft.tracker import Tracker
 from tests.monitor.raft.wire import message
 
 

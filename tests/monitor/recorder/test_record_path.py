@@ -12,13 +12,17 @@ from scapy.packet import Raw
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.packets.addresses import AddressBook
 from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.packets.checksums import readdress
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.packets.view import transport_sum_is_valid
 from raftmon.monitor.recorder.pipe import NO_LINK, NOBODY, PipeFrame, encode
 from raftmon.monitor.recorder.record_path import RecordPath
+from raftmon.setup.speedups.loader import fastest
 from raftmon.setup.topology import Topology
 from tests.monitor.queue.test_copies import PAIRS
 from tests.monitor.queue.test_copies import packet as unfinished_packet
+from tests.monitor.queue.test_copies import packets as unfinished_packets
+from tests.support.machine import needs_compiler
 
 TOPOLOGIES = [Topology.star(2), Topology.star(2, transparent=True)]
 BOOKS = [
@@ -55,8 +59,8 @@ frames = st.one_of(
 )
 
 
-def fed(book, pieces):
-    path = RecordPath(book, PcapngWriter(NAMES, OFFSET_NS, "raftmon"))
+def fed(book, pieces, version=lambda source: source):
+    path = version(RecordPath)(book, version(PcapngWriter)(NAMES, OFFSET_NS, "raftmon"))
     number = 0
     for piece in pieces:
         number += path.feed(piece, number).packets
@@ -72,6 +76,17 @@ def test_any_bytes_in_any_pieces_give_the_same_blocks(book, story, piece):
     whole = fed(book, [data])
     assert whole[:2] == (len(story), 0)
     assert fed(book, [data[at : at + piece] for at in range(0, len(data), piece)]) == whole
+
+
+@pytest.mark.slow
+@needs_compiler
+@settings(max_examples=100)
+@given(st.sampled_from(BOOKS), st.lists(packets | unfinished_packets, max_size=12), st.text(max_size=5))
+def test_compiled_and_interpreted_give_the_same_blocks(book, arrived, comment):
+    data = encode([PipeFrame(7, 0, packet, comment) for packet in arrived])
+    assert fed(book, [data], fastest) == fed(book, [data])
+    for packet in arrived:
+        assert fastest(readdress)(packet, PAIRS[1]) == readdress(packet, PAIRS[1])
 
 
 def test_a_packet_goes_into_the_file_between_real_addresses_with_good_checksums(tmp_path):
