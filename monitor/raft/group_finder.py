@@ -3,6 +3,8 @@
 A clue names groups if a node keeps getting the messages of leaders under two of its values in turn, and each value has
 its own election or its own entries. A clue is ruled out if an election or a log under one value continues under
 another, as with a port per peer or per kind of message. No rule of Raft takes part in this decision.
+
+Groups without any clue cannot be told apart. ``_Interleaving`` notices them, so that their messages accuse no node.
 """
 
 from __future__ import annotations
@@ -29,8 +31,11 @@ CONNECTION = "connection"
 """The clue of last resort. It can show that there are groups, but names none, because each link has its own values."""
 MAY_BE_GROUP = re.compile(r"(?i)group|shard|partition|region|tablet|cluster|\b(ring|range)")
 
+_APPEND_RESPONSES = ("MsgAppResp", "MsgHeartbeatResp")
+_SEND_GROUP = f'let the server send a field "group" (or add `group = "{ONE_GROUP}"` if there is one group)'
 _OMITTED = "0"  # many encoders leave out a field that is zero
 _NO_CLUE = ""  # no message has it, so its evidence is the past of any clue that appears later
+_UNNAMED = "no clue"  # the subject of a doubt about groups that no clue separates
 _LEAST_TURNS = 5  # a deposed leader may send a few more messages
 _MAX_EARLY_MESSAGES = 20_000
 _MAX_EARLY_BYTES = 32 << 20
@@ -158,6 +163,46 @@ class _Evidence:
         return min((PORT, *(f"{PORT} {formula}" for formula in _PORT_FORMULAS)), key=rate)
 
 
+class _Interleaving:
+    """Notices that the messages of one supposed group have two leaderships which exist side by side.
+
+    A *reign* is a leader and its term. A node takes part in it when it leads, or accepts that leader's append. Bugs can
+    give one group two leaders, and make followers alternate between them. But here the leaders too keep going back and
+    forth between both reigns, and each time to an earlier term or commit index.
+    """
+
+    def __init__(self) -> None:
+        self._offered: dict[tuple[str, str], tuple[int, int]] = {}  # the latest term and commit index, by link
+        self._latest: dict[str, tuple[str, tuple[int, int]]] = {}  # by node: its leader, with term and commit index
+        self._steps_back: dict[frozenset[tuple[str, int]], Counter[str]] = defaultdict(Counter)  # by pair of reigns
+
+    def add(self, message: RaftMessage, source: str, target: str) -> bool:
+        """Learn from a message, and return whether it completes the evidence of two groups."""
+        if message.kind in ("MsgApp", "MsgHeartbeat") and len(self._offered) < _MAX_VALUES:
+            leader = source
+            progress = self._offered[source, target] = (message.term, message.commit)
+        elif message.kind in _APPEND_RESPONSES and not message.reject and (target, source) in self._offered:
+            leader = target
+            progress = self._offered[target, source]
+        else:
+            return False
+
+        last_leader, last_progress = self._latest.get(source, (leader, progress))
+        self._latest[source] = (leader, progress)
+        if progress >= last_progress:
+            return False
+        reigns = frozenset([(leader, progress[0]), (last_leader, last_progress[0])])
+        if len(reigns) == 1:
+            return False  # a leader's threads may overtake each other
+
+        if len(self._steps_back) > _MAX_VALUES:
+            self._steps_back.clear()
+        steps_back = self._steps_back[reigns]
+        steps_back[source] += 1
+        alternating = {node for node, count in steps_back.items() if count >= _LEAST_TURNS}
+        return len(alternating) > 1 and {leader, last_leader} <= alternating
+
+
 class GroupFinder:
     """Names the group of each message of one recording. ``setting`` is ``Codec.group``.
 
@@ -171,6 +216,7 @@ class GroupFinder:
         self._chosen: list[str] = [] if setting in (INFER, ONE_GROUP) else setting.split(" and ")
         self._inferences = inferences
         self._evidence: dict[tuple[str, str], _Evidence] = {}  # by a group, and a clue that may divide it further
+        self._interleavings: dict[str, _Interleaving] = defaultdict(_Interleaving)  # by group
         self._clue_names: dict[str, None] = {}  # in the order of their preference
         self._early: list[tuple[RaftMessage, Clues]] = []
         self._early_count = 0
@@ -229,12 +275,23 @@ class GroupFinder:
                 self._choose(clue)
                 return
             self._update_doubt(group, clue, evidence)
+        if len(self._interleavings) < _MAX_VALUES and self._interleavings[group].add(message, source, target):
+            self._doubt_unnamed_groups(group)
+
+    def _doubt_unnamed_groups(self, group: str) -> None:
+        """Leave all rules undecided, unless the doubt about a clue does that with better advice."""
+        if not any((group, clue) in self._inferences.doubts for clue in self._clue_names):
+            reason = "the messages seem to be of several Raft groups, and nothing in them names their group"
+            self._inferences.doubt(ALL_RULES, reason, _SEND_GROUP, subject=(group, _UNNAMED))
 
     def _choose(self, clue: str) -> None:
         """Name the groups by this clue too, and learn again from the first message on."""
         for subject in self._evidence:
             self._inferences.withdraw(subject)
+        for group in self._interleavings:
+            self._inferences.withdraw((group, _UNNAMED))
         self._evidence.clear()
+        self._interleavings.clear()
         self._chosen.append(clue)
         self._inferences.note(GROUPS, f"by {clue}")
         self.revision += 1
@@ -259,5 +316,6 @@ class GroupFinder:
         reason = f"the messages seem to be of several Raft groups, which differ by {clue} and cannot be told apart"
         advice = f'add `group = "{setting}"` (or "{ONE_GROUP}" if there is one group)'
         if clue == CONNECTION:
-            advice = f'let the server send a field "group" (or add `group = "{ONE_GROUP}"` if there is one group)'
+            advice = _SEND_GROUP
+        self._inferences.withdraw((group, _UNNAMED))
         self._inferences.widen_doubt(ALL_RULES, reason, advice, subject=(group, clue))

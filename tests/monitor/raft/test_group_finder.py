@@ -378,6 +378,26 @@ def test_groups_that_only_have_their_own_connections_are_doubted(tmp_path, leade
     assert (result.valid, len(found)) == (Valid.YES, len(leaders)), result.sentence
 
 
+@pytest.mark.parametrize("is_one_way", [False, True])
+@pytest.mark.parametrize("leaders", [(1, 2, 3), (1, 1, 2), (1, 2)])
+def test_groups_without_an_id_or_lasting_connections_are_doubted(tmp_path, leaders, is_one_way):
+    network = Network(tmp_path, lambda *_: {}, is_one_way=is_one_way)
+    play(network, leaders)
+    result, _ = network.judge()
+    assert result.valid is Valid.UNKNOWN, result.sentence
+    assert 'let the server send a field "group"' in result.sentence
+
+
+def test_groups_without_an_id_are_doubted_if_one_node_leads_them_in_different_terms(tmp_path):
+    network = LastingNetwork(tmp_path, lambda *_: {"connection": 0})
+    groups = [Group(network, 0), Group(network, 1)]
+    for group in (*groups, groups[1]):
+        group.elect(1)
+    for group in groups * 8:
+        group.append(f"a write to {group.number}")
+    assert network.judge()[0].valid is Valid.UNKNOWN
+
+
 @pytest.mark.parametrize("has_bug", [False, True])
 @pytest.mark.parametrize("size", [1, 2, 3, 5])
 def test_a_pool_of_connections_is_one_group(tmp_path, size, has_bug):
