@@ -22,12 +22,13 @@ from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.monitor.raft.database.reading import open_messages
-from raftmon.monitor.raft.message import CONDITIONAL, WRITE
+from raftmon.monitor.raft.message import CONDITIONAL, WRITE, is_in_range
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import RaftmonError
 
 _FIRST_SENT = """
-    SELECT operation, key, value, value_size, min(time_ns) FROM entries JOIN messages ON messages.id = message
+    SELECT operation, key, value, value_size, detail, min(time_ns)
+    FROM entries JOIN messages ON messages.id = message
     WHERE key != '' GROUP BY grp, entries.log_index, entries.term, part, operation, key
 """
 
@@ -90,11 +91,12 @@ def _find_logged_keys(folder: RunFolder, history: History, since_ns: int) -> tup
     """Return the keys that an entry of another client has changed since a time, and whether the log would show one."""
     logged: defaultdict[str, set[str | None]] = defaultdict(set)
     recent: defaultdict[str, set[str | None]] = defaultdict(set)
+    deleted_ranges: set[tuple[str, str]] = set()
     is_read = False
     with contextlib.suppress(RaftmonError, sqlite3.Error), open_messages(folder.messages) as recording:
         effects = operation_effects(recording)
         spellings = RespelledKeys(history)
-        for name, recorded_key, value, size, sent_ns in recording.execute(_FIRST_SENT):
+        for name, recorded_key, value, size, detail, sent_ns in recording.execute(_FIRST_SENT):
             is_deletion = "delete" in name
             if not is_deletion and effects[name] not in (WRITE, CONDITIONAL):
                 continue
@@ -103,6 +105,8 @@ def _find_logged_keys(folder: RunFolder, history: History, since_ns: int) -> tup
             logged[key].add(text)
             if sent_ns >= since_ns and (value is None or len(value) == size):  # a long value cannot be compared
                 recent[key].add(text)
+                if is_deletion and detail:
+                    deleted_ranges.add((recorded_key, detail))
         is_read = bool(logged) and not unsaid_operations(recording)
     # The codec of a TOML file knows only the writes of raftmon's own clients.
     is_read = is_read and not is_described(Recording(folder).settings.system)
@@ -110,6 +114,8 @@ def _find_logged_keys(folder: RunFolder, history: History, since_ns: int) -> tup
     keys = set()
     for operations in history.by_key().values():
         key = same_text(operations[0].key)
+        if key is not None and any(is_in_range(key.encode(errors="surrogateescape"), *each) for each in deleted_ranges):
+            recent[key].add(None)
         writes = [operation for operation in operations if operation.f in ("write", "cas")]
         attempted = {same_text(written_value(write)) for write in writes}
         acknowledged = {same_text(written_value(write)) for write in writes if write.ok}

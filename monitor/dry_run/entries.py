@@ -10,7 +10,6 @@ from __future__ import annotations
 import sqlite3
 from collections import OrderedDict
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from functools import cached_property, lru_cache
 from itertools import chain, groupby
 from operator import itemgetter
@@ -19,8 +18,8 @@ from typing import Any, NamedTuple
 
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.base import Codec
-from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
-from raftmon.monitor.raft.message import Entry, LoggedOperation
+from raftmon.monitor.raft.database.store import KEPT_VALUE
+from raftmon.monitor.raft.message import Entry, LoggedOperation, restore_key
 from raftmon.monitor.rules.message_view import with_text_bytes
 from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.grouping import group_pairs
@@ -177,15 +176,5 @@ class _DecodedPackets:
 
 def _restore_operation(content: _Row) -> LoggedOperation:
     name, key, value, request_id, detail = content
-    operation = LoggedOperation(name, _restore_key(key or ""), value or b"", int(request_id or "0", 16), detail or "")
+    operation = LoggedOperation(name, restore_key(key or ""), value or b"", int(request_id or "0", 16), detail or "")
     return with_text_bytes(operation)
-
-
-def _restore_key(text: str) -> bytes:
-    """Return the key that ``text_of`` stored as this text."""
-    if text.startswith("0x"):
-        with suppress(ValueError):
-            key = bytes.fromhex(text.removeprefix("0x"))
-            if text_of(key) == text:
-                return key
-    return text.encode()

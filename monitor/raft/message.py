@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any, NamedTuple
@@ -70,6 +71,10 @@ class LoggedOperation:
     effect: str = ""
 
 
+_TO_THE_LAST_KEY = "to the last key"
+_SHOWN_END_BYTES = 256
+
+
 def text_of(raw: bytes) -> str:
     """Return a key as text: printable UTF-8 unchanged, anything else as ``0x`` and hexadecimal digits."""
     try:
@@ -77,6 +82,30 @@ def text_of(raw: bytes) -> str:
     except UnicodeDecodeError:
         return "0x" + raw.hex()
     return text if text.isprintable() else "0x" + raw.hex()
+
+
+def restore_key(text: str) -> bytes:
+    """Return the key that ``text_of`` stored as this text."""
+    if text.startswith("0x"):
+        with suppress(ValueError):
+            key = bytes.fromhex(text.removeprefix("0x"))
+            if text_of(key) == text:
+                return key
+    return text.encode()
+
+
+def describe_range_end(end: bytes) -> str:
+    """Return the ``detail`` of an operation on the keys before ``end``. As in etcd, a null byte means no end."""
+    if end == b"\0":
+        return _TO_THE_LAST_KEY
+    return f"to {text_of(end[:_SHOWN_END_BYTES])}{'…' if len(end) > _SHOWN_END_BYTES else ''}" if end else ""
+
+
+def is_in_range(key: bytes, first: str, detail: str) -> bool:
+    """Whether a key is in the range of an operation with the recorded key ``first`` and ``describe_range_end``."""
+    if not detail.startswith("to ") or key < restore_key(first):
+        return False
+    return detail == _TO_THE_LAST_KEY or key < restore_key(detail.removeprefix("to "))
 
 
 def name_group(group: str, preposition: str = "of") -> str:

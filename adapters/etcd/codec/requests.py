@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from functools import lru_cache
 
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints, fields
-from raftmon.monitor.raft.message import LoggedOperation, text_of
+from raftmon.monitor.raft.message import LoggedOperation, describe_range_end, text_of
 
 _OPERATION_NAMES = {
     3: "range", 4: "put", 5: "delete_range", 6: "txn", 7: "compaction", 8: "lease_grant", 9: "lease_revoke",
@@ -184,7 +184,7 @@ def _parse_operation(name: str, body: bytes, request_id: int, depth: int = 0) ->
         detail = f"lease {lease:x}" if isinstance(lease, int) and lease else ""
         yield LoggedOperation(name, bytes_field(_KEY), bytes_field(_PUT_VALUE), request_id, detail)
     elif name in ("range", "delete_range"):
-        detail = _describe_range_end(bytes_field(_RANGE_END))
+        detail = describe_range_end(bytes_field(_RANGE_END))
         yield LoggedOperation(name, bytes_field(_KEY), request_id=request_id, detail=detail)
     elif name == "txn":
         if depth > 8:
@@ -264,20 +264,12 @@ def _describe_comparison(comparison: bytes) -> str:
         return "(unknown comparison)"  # the transaction's operations are still worth decoding
 
     keys = _format_field(message.get(_COMPARE_KEY, b""), _SHOWN_KEY_BYTES)
-    if range_end := message.get(_COMPARE_RANGE_END):
-        keys += f" {_describe_range_end(range_end)}"
+    if (range_end := message.get(_COMPARE_RANGE_END)) and isinstance(range_end, bytes):
+        keys += f" {describe_range_end(range_end)}"
 
     operand = message.get(operand_field, b"" if target == "value" else 0)
     operand_text = _hex(operand) if target == "lease" else _format_field(operand, _SHOWN_VALUE_BYTES)
     return f"{target}({keys}) {sign} {operand_text}"
-
-
-def _describe_range_end(range_end: int | bytes) -> str:
-    if not range_end:
-        return ""
-    if range_end == b"\0":
-        return "to the last key"
-    return f"to {_format_field(range_end, _SHOWN_KEY_BYTES)}"
 
 
 def _format_field(value: int | bytes, limit: int) -> str:
