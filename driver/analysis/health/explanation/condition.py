@@ -41,6 +41,7 @@ class Assessment:
     troubles: list[Trouble]
     notes: list[Symptom]
     lost_quorum: LostQuorum | None
+    may_lack_quorum: bool  # it is lost if the members that refuse connections are dead
     incidents: list[Incident]
     repeats: dict[Trouble, Incident | None]  # see ``find_repeats``
     doubt: str  # why a recording without a trouble does not show health
@@ -73,8 +74,10 @@ def assess(traffic: PeerTraffic, symptoms: list[Symptom]) -> Assessment:
     absent = {each.member for each in symptoms if each.sign is Sign.ABSENT}
     members = sort_numerically(set(map(traffic.shorten, {*traffic.members, *absent} - former)))
 
-    leaderless = (each for each in symptoms if Cause.NO_LEADER in each.sign.causes)
-    losses = filter(None, (_find_lost_quorum(traffic, each, troubles, len(members)) for each in leaderless))
+    # On one member, a firewall that rejects it looks like dead peers, unless the capture also shows their end.
+    certain = [each for each in troubles if not (traffic.capture_point and _may_only_refuse(each))]
+    leaderless = [each for each in symptoms if Cause.NO_LEADER in each.sign.causes]
+    losses = filter(None, (_find_lost_quorum(traffic, each, certain, len(members)) for each in leaderless))
     lost_quorum = max(losses, key=lambda each: each.period.length_s, default=None)
     incidents = traffic.run.incidents
     if incidents is None:
@@ -89,10 +92,15 @@ def assess(traffic: PeerTraffic, symptoms: list[Symptom]) -> Assessment:
         troubles=troubles,
         notes=list(_select_notes(traffic, symptoms, troubles)),
         lost_quorum=lost_quorum,
+        may_lack_quorum=any(_find_lost_quorum(traffic, each, troubles, len(members)) for each in leaderless),
         incidents=list(incidents),
         repeats=find_repeats(traffic, troubles, incidents),
         doubt=_find_doubt(traffic, members),
     )
+
+
+def _may_only_refuse(trouble: Trouble) -> bool:
+    return trouble.cause is Cause.DEAD and Cause.REFUSED in trouble.causes and not trouble.injections
 
 
 def _select_notes(traffic: PeerTraffic, symptoms: list[Symptom], troubles: list[Trouble]) -> Iterator[Symptom]:

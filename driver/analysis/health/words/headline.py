@@ -53,6 +53,8 @@ def write_headline(assessment: Assessment, *, is_brief: bool = False) -> str:
         sentences.append(f"At the end, {_describe_leader(traffic)}.")
     if not traffic.last_leader and not assessment.lost_quorum:
         sentences.append(_describe_missing_leader(traffic))
+    if assessment.may_lack_quorum and not assessment.lost_quorum:
+        sentences.append("If those that refuse are dead, there is no quorum.")
     if not traffic.links:
         sentences.append(f"This may name the wrong member, because {WITHOUT_PACKETS}.")
     if traffic.is_encrypted and not assessment.lost_quorum and not is_brief:
