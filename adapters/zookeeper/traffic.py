@@ -1,6 +1,8 @@
 """Follows clients of ZooKeeper in a capture (``zookeeper.jute``; ``Record`` and ``ZooDefs`` of ZooKeeper's source).
 
-A read may be late, unless its client sent ``sync`` before it. Its interval then begins with the ``sync``.
+A read may be late, unless its client sent ``sync`` before it. Its interval then begins with the ``sync``. Even
+that read can be stale, because a deposed leader may answer the ``sync`` ("Consistency Guarantees" in ZooKeeper's
+``zookeeperInternals.md``).
 """
 
 from __future__ import annotations
@@ -192,9 +194,11 @@ def _effects_of_read(request: _Request, response: _Record | None, error: int) ->
     path = request.record.path()
     late = request.synced_ns is None
     if error == _NO_NODE:
-        yield ObservedEffect(READ, path, may_be_late=late)
+        yield ObservedEffect(READ, path, may_be_late=late, follows_sync=not late)
     elif request.kind == _GET and response is not None:
-        yield ObservedEffect(READ, path, response.value(), version=response.modified(), may_be_late=late)
+        yield ObservedEffect(
+            READ, path, response.value(), version=response.modified(), may_be_late=late, follows_sync=not late
+        )
 
 
 def _effects_of_refusal(kind: int, request: _Record) -> Iterator[Effect]:

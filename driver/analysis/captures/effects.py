@@ -47,7 +47,8 @@ class ObservedEffect(NamedTuple):
 
     ``value`` is that of ``raftmon.driver.histories.operation``, and [expected, new] for a cas. ``found`` is whether the
     key existed, if the response contains only that. ``version`` orders the values of a key (0: unknown). The response
-    to a read with ``may_be_late`` may be old, as documented by the system.
+    to a read with ``may_be_late`` may be old, as documented by the system. One that ``follows_sync`` is fresh except
+    in rare cases, which the system documents too.
     """
 
     f: int
@@ -57,6 +58,7 @@ class ObservedEffect(NamedTuple):
     version: int = 0
     may_be_late: bool = False
     proof: Proof = Proof.VALUE
+    follows_sync: bool = False
 
 
 class Impact(IntEnum):

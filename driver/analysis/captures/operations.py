@@ -44,6 +44,9 @@ from raftmon.driver.histories.operation import FOUND, NamedProcess, Operation, O
 from raftmon.setup.process.limits import uncollected
 
 OUTSIDE = "a client before or outside the capture"
+AFTER_SYNC = "after_sync"
+"""The key of an operation's ``extra`` that marks a read whose ``ObservedEffect`` has ``follows_sync``."""
+_AFTER_SYNC: dict[str, Any] = {AFTER_SYNC: True}
 _SOMETHING = "(a value that was not read)"
 _EXPLAINER = "an expiry, or a request with an uncertain effect"
 _SHARED_VALUES = 3  # that were written through one server and read through another
@@ -336,7 +339,8 @@ class Observed:
 
     def add(self, client: int, effect: ObservedEffect, call_ns: int, end_ns: int, outcome: int = OK) -> None:
         """Record an operation, from the time of its request to that of its response."""
-        f, key, value, found, version, may_be_stale, proof = effect
+        f, key, value, found, version, may_be_stale, proof, follows_sync = effect
+        is_marked = follows_sync and not self._strict
         self._added += 1
         # The interval is widened by the possible error of the clocks.
         end_ns = (end_ns if end_ns > call_ns else call_ns) + self._skew_ns
@@ -350,6 +354,8 @@ class Observed:
             extra = self._version_extras.get((version, may_be_stale))
             if extra is None:
                 extra = self._version_extras[version, may_be_stale] = {"version": version, "synced": not may_be_stale}
+            if is_marked:
+                extra = extra | _AFTER_SYNC
             self._versions.append(
                 _new_tuple(OperationRow, (client, kind, key, text, call_ns, end_ns, OK, extra, proof))
             )
@@ -362,6 +368,8 @@ class Observed:
             f = WRITE
             value = value[1]
         extra = None if found is None else {FOUND: found}
+        if is_marked:
+            extra = _AFTER_SYNC  # a read has nothing else
         key = self._keys.setdefault(key, key)
         self._registers.append(
             _new_tuple(OperationRow, (client, f, key, value, call_ns, end_ns, outcome, extra, proof))

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from raftmon.driver.analysis.captures.effects import READ
-from raftmon.driver.analysis.captures.operations import OUTSIDE, Observed
+from raftmon.driver.analysis.captures.operations import AFTER_SYNC, OUTSIDE, Observed
 from raftmon.driver.analysis.captures.reader import CapturedTraffic, Clock, compare_clocks, counted
 from raftmon.driver.analysis.captures.unnamed_keys import Check, check_unnamed_keys
 from raftmon.driver.checkers.base import Result, Valid
@@ -141,13 +142,44 @@ def check_histories(
 ) -> list[Result]:
     """Return the results for registers, versions and logs. Clients outside of the capture wrote the keys ``others``."""
     registers, versions, logs = histories
-    results = [check(CountedRegisters(), versions)] if len(versions) else []
+    results = [_allow_for_sync(partial(check, CountedRegisters()), versions)] if len(versions) else []
     if len(registers):
-        results.append(_check_registers(registers, others, check, closed=closed, complete=complete))
+        check_registers = partial(_check_registers, others=others, check=check, closed=closed, complete=complete)
+        results.append(_allow_for_sync(check_registers, registers))
     if len(logs):
         result = check(checkers_for("log", logs)[-1], logs)
         results.append(result if closed else _unless(result, "a client outside the capture deleted records"))
     return results
+
+
+def _allow_for_sync(check: Callable[[History], Result], history: History) -> Result:
+    """Check a history. A violation becomes *unknown* if it only shows that a read after a sync was stale.
+
+    The server may do that, so it is not accused. But applications rely on such reads, so the result is not *valid*.
+    """
+    result = check(history)
+    if result.valid is not Valid.NO or not any(map(_is_after_sync, history)):
+        return result
+
+    # Without the promise of the sync, these reads are like other late ones: only their versions can be checked.
+    lenient = []
+    for operation in history:
+        extra = operation.extra or {}
+        if not _is_after_sync(operation):
+            lenient.append(operation)
+        elif "version" in extra:
+            lenient.append(replace(operation, extra={**extra, "synced": False}))
+    recheck = check(history.with_operations(lenient))
+    if recheck.valid is Valid.NO:
+        return recheck
+
+    result.valid = Valid.UNKNOWN
+    result.text = f"a read after a sync was stale, as documented (--all-reads calls that invalid): {result.text}"
+    return result
+
+
+def _is_after_sync(operation: Operation) -> bool:
+    return AFTER_SYNC in (operation.extra or {})
 
 
 def _check_registers(history: History, others: set[str], check: Check, *, closed: bool, complete: bool) -> Result:
