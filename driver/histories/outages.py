@@ -157,6 +157,13 @@ class Requests(NamedTuple):
         """Return the positions of the requests that began in an outage."""
         return self._select(start_ns - _ROUNDING_NS, stop_ns)
 
+    def list_hosts(self, start_ns: int, stop_ns: int) -> set[str | None]:
+        """Return the client hosts with a request that was open in an outage. None stands for an unknown host."""
+        rows = self.rows[(self.call_ns < stop_ns) & (self.until_ns >= start_ns - _ROUNDING_NS)]
+        places = np.unique(self.columns.place[rows[rows >= 0]]).tolist()
+        hosts: set[str | None] = {self.columns.places[place][1] for place in places}
+        return hosts | {None} if (rows < 0).any() else hosts
+
     def find_outages(self, zero_ns: int, least_ms: float, known_nodes: int = 0) -> Iterator[Outage]:
         """Yield the outages. A call that was open at the last answer says nothing about the time after it.
 

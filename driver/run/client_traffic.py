@@ -70,7 +70,10 @@ def _describe_unnamed_key(observed: Observed, history: History) -> str:
 def write_traffic_history(folder: RunFolder, topology: Topology, say: Callable[[str], None]) -> None:
     """Create the history from the capture."""
     path = folder.path / CLIENTS_CAPTURE
-    observed = Observed(names={node.address: node.name for node in topology.nodes})
+    observed = Observed(
+        names={node.address: node.name for node in topology.nodes},
+        hosts={host.address: host.name for host in topology.clients},
+    )
     traffic = CapturedTraffic(observed)
     traffic.read([Clock(path)])
     history, _ = observed.histories(path, closed=True)

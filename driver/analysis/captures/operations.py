@@ -189,9 +189,13 @@ def _find_unexplained_values(
 
 
 def _make_history(
-    rows: list[OperationRow], clients: dict[int, NamedProcess], servers: Mapping[int, str | None], meta: Meta
+    rows: list[OperationRow],
+    clients: dict[int, NamedProcess],
+    servers: Mapping[int, str | None],
+    hosts: Mapping[str, str],
+    meta: Meta,
 ) -> History:
-    """Return the operations as a history. ``servers`` has the server of each client."""
+    """Return the operations as a history. ``servers`` has the server of each client, ``hosts`` names addresses."""
     rows.sort(key=attrgetter("call_ns"))
     transposed = zip(*rows, strict=True) if rows else [()] * len(OperationRow._fields)
     process, f, key, value, call_ns, end_ns, outcome, extra, _ = transposed
@@ -199,7 +203,10 @@ def _make_history(
     # Columns store keys and places, which are (server, client host), as indexes into these tables.
     places = Values()
     keys = Values()
-    place_of = {client: places.code((servers[client], None)) for client in dict.fromkeys(process)}
+    place_of = {}
+    for client in dict.fromkeys(process):
+        address, _, _ = clients[client].name.rpartition(":")
+        place_of[client] = places.code((servers[client], hosts.get(address)))
     outcomes = np.array(outcome, np.int8)
 
     columns = Columns(
@@ -236,11 +243,20 @@ class Unexcused(NamedTuple):
 class Observed:
     """The operations of all captures, whose clocks may differ by ``skew_ns``. ``strict`` also checks late reads.
 
-    ``names`` maps IP addresses to the names of a new cluster's servers, which had no data at the start.
+    ``names`` maps IP addresses to the names of a new cluster's servers, which had no data at the start. ``hosts``
+    does the same for the hosts of its clients.
     """
 
-    def __init__(self, *, skew_ns: int = 0, strict: bool = False, names: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self,
+        *,
+        skew_ns: int = 0,
+        strict: bool = False,
+        names: Mapping[str, str] | None = None,
+        hosts: Mapping[str, str] | None = None,
+    ) -> None:
         self._names = names or {}
+        self._hosts = hosts or {}
         self._skew_ns = skew_ns
         self._strict = strict
 
@@ -443,8 +459,8 @@ class Observed:
         meta = Meta(source=source, format="capture", initial_known=True)
         self.unexcused = self._withdraw_excuses(sorter, rows, (outside, explainer), meta, closed=closed)
         return (
-            _make_history(registers, self._clients, self._servers, meta),
-            _make_history(versions, self._clients, self._servers, meta),
+            _make_history(registers, self._clients, self._servers, self._hosts, meta),
+            _make_history(versions, self._clients, self._servers, self._hosts, meta),
         )
 
     def _withdraw_excuses(
@@ -468,8 +484,8 @@ class Observed:
         others = _add_outside_writes(registers, outside, self.start_ns, closed=closed, empty=began_empty)
         _add_outside_writes(versions, outside, self.start_ns, closed=False, empty=True)
         return Unexcused(
-            _make_history(registers, self._clients, self._servers, meta),
-            _make_history(versions, self._clients, self._servers, meta),
+            _make_history(registers, self._clients, self._servers, self._hosts, meta),
+            _make_history(versions, self._clients, self._servers, self._hosts, meta),
             requests=list(map(self._as_operation, unnamed)),
             unwritten=others - self.others if closed else set(),
         )

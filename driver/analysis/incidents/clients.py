@@ -34,9 +34,10 @@ class Waiting(NamedTuple):
     obstacles: tuple[Obstacle, ...] = ()
     hosts: frozenset[str] = frozenset()  # of all clients
     answering_node: str | None = None
+    other_hosts: frozenset[str] = frozenset()  # those of ``hosts`` that had no request in the outage
 
 
-def read_waiting(account: Account, requests: Requests, outage: Outage) -> Waiting:
+def read_waiting(account: Account, requests: Requests, outage: Outage, *, has_programs: bool) -> Waiting:
     """Return how the clients went through an outage. If they all asked one node, they waited for that node."""
     start_ns, stop_ns = account.locate(outage)
     rows = requests.select_calls(start_ns, stop_ns)
@@ -49,9 +50,12 @@ def read_waiting(account: Account, requests: Requests, outage: Outage) -> Waitin
     end = TimedFact(stop_ns, "the clients stopped" if outage.at_least else f"{last or 'a node'} answered a client")
 
     obstacles = (*_list_pauses(account, requests, begin, end), *_list_errors(requests, start_ns, stop_ns))
-    # A history that was read from applications' traffic names no hosts.
-    hosts = frozenset([host for _, host in requests.columns.places if host] or account.client_hosts)
-    return Waiting(asked.pop() if len(asked) == 1 else outage.node, begin, end, obstacles, hosts, last)
+    # An application may have sent nothing that the history has, and not every history names hosts.
+    named = [host for _, host in requests.columns.places if host]
+    hosts = frozenset(named if named and not has_programs else account.client_hosts)
+    waiting_hosts = requests.list_hosts(start_ns, stop_ns)
+    other_hosts = frozenset() if None in waiting_hosts else hosts - waiting_hosts
+    return Waiting(asked.pop() if len(asked) == 1 else outage.node, begin, end, obstacles, hosts, last, other_hosts)
 
 
 def _list_pauses(account: Account, requests: Requests, begin: TimedFact, end: TimedFact) -> Iterator[Obstacle]:

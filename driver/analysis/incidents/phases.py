@@ -243,11 +243,13 @@ def _adapt_to_clients(obstacles: Iterable[Obstacle], waiting: Waiting) -> Iterat
     """Yield the obstacles as the waiting clients met them.
 
     No majority helps a client whose own host or link fails, so such an obstacle counts for the whole cluster. It is
-    weakened, because the clients of other hosts may be served.
+    weakened, because the clients of other hosts may be served. It is left out if no client of that host waited.
     """
     for obstacle in obstacles:
         if obstacle.ends.isdisjoint(waiting.hosts):
             yield obstacle
+        elif obstacle.ends & waiting.hosts <= waiting.other_hosts:
+            continue
         elif obstacle.ends == waiting.hosts and obstacle.strength is Strength.BLOCKS:  # all clients are halted
             yield obstacle._replace(kind=PhaseKind.CLIENTS_STALLED, ends=WHOLE_CLUSTER)
         elif obstacle.ends <= waiting.hosts:

@@ -140,7 +140,8 @@ def add_outages(
     by_group = _Investigations(account, wire)
     of_writes = [next(by_group.rank(each[0])).investigation.explain_refusals(*each) for each in refusals]
     for requests, outage in found:
-        incident, of_group = by_group.explain(outage, read_waiting(account, requests, outage))
+        waiting = read_waiting(account, requests, outage, has_programs=bool(recording.settings.programs))
+        incident, of_group = by_group.explain(outage, waiting)
         if not incident.causes and requests.has_only_refusals(*account.locate(outage)):
             continue
         is_slow = requests.is_answered[requests.select_calls(*account.locate(outage))].all()

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.driver.analysis.captures.operations import Observed
+from raftmon.driver.analysis.captures.reader import CapturedTraffic, Clock
 from raftmon.driver.analysis.captures.verdict import check_captures
 from raftmon.driver.checkers.base import combine
 from raftmon.driver.checkers.runner import check_safely
@@ -40,6 +42,18 @@ def redis(tmp_path):
             return checked(write_capture(tmp_path / "made.pcapng", packets), **options)
 
     return Redis()
+
+
+def test_the_history_of_a_run_s_applications_names_their_hosts(tmp_path):
+    packets: list[Packet] = []
+    Talk(packets).redis(1, "SET x 1", OK)
+    path = write_capture(tmp_path / "made.pcapng", packets)
+    observed = Observed(names={"10.0.0.9": "n1"}, hosts={"10.0.0.1": "c2"})
+    CapturedTraffic(observed).read([Clock(path)])
+
+    history, _ = observed.histories(path, closed=True)
+
+    assert [(operation.node, operation.host) for operation in history] == [("n1", "c2")]
 
 
 def test_a_stale_read_is_invalid_on_a_condition(redis):

@@ -1,6 +1,7 @@
 """The outage of a node is the measured one, and a client's timeout is not the cluster's failover."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -92,6 +93,17 @@ def test_an_outage_of_a_node_outlasts_its_fault(measure, monkeypatch, stall, kin
     assert [(phase.kind, phase.ms) for phase in incident.phases] == [("fault", 3300), (kind, 3300)]
     assert (row.start_s, row.during, row.outlasted, row.after_heal_ms) == (1.1, {"cut": 3300}, "cut", 3300)
     assert (row.backoff_ms is not None) == (kind == "backoff")
+
+
+@pytest.mark.parametrize(("host", "causes"), [("c1", ("cut",)), ("c2", ())])
+def test_a_cut_of_a_client_host_explains_only_the_waits_of_that_host(measure, host, causes):
+    cut = FaultRecord(
+        "cut", 1000 * MS, 4400 * MS, "cut", cuts=(CutPeriod(1000 * MS, 4400 * MS, frozenset([host, "n3"])),)
+    )
+    waiting = [replace(each, host="c1") for each in ask("n3", 1000, 4400)]
+    served = [replace(each, host="c2") for each in ask("n1")]
+
+    assert [each.causes for each in measure(waiting, served, faults=[cut]).incidents] == [causes]
 
 
 def test_a_fault_that_began_long_after_an_outage_is_not_its_cause(measure):
