@@ -187,7 +187,7 @@ def test_unknown_names_are_read_after_a_correction():
 
 def check(talk, folder, **settings):
     codec = load_named_codec(raft_by_names(**settings))
-    record = MessageRecord(folder / "m.sqlite", {"10.77.1.2": "n1", "10.77.2.2": "n2"}, live=False, codecs=(codec,))
+    record = MessageRecord(folder / "m.sqlite", {"10.77.1.2": "n1", "10.77.2.2": "n2"}, live=True, codecs=(codec,))
     wire = Wire()
     packets = [wire.packet("client", b"", SYN, 999), wire.packet("server", b"", SYN | ACK, wire.seq["server"] - 1)]
     for side, payload in talk:
