@@ -69,7 +69,7 @@ class ReplayResult:
         return f"{self.sample.time_ns / 1e6:.3f}ms {self.sample.link} {len(self.sample.data)} B: {what}{rule}"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # a frozen one takes four times as long to make
 class MessageResult:
     """What the rules did at one message.
 
@@ -119,7 +119,8 @@ class _DryStage(MessageRules):
     def __init__(self, codec: Codec | None) -> None:
         super().__init__(nodes=_AbsentNodes())
         self._live = None if codec is None else message_rules(codec, present=bytes, send=lambda _packet: None)
-        self._actions: list[tuple[str, Action]] = []
+        self._actions: list[Action] = []
+        self._acting_rules: list[str] = []  # one for each action
         self._released: list[MessageHead] = []
 
     def find_leader(self, group: str) -> str | None:
@@ -130,6 +131,7 @@ class _DryStage(MessageRules):
         """Return what the rules do at a message."""
         self._packet = PacketAtHand(sample.time_ns)
         self._actions = []
+        self._acting_rules = []
         self._released = []
 
         # ``_ask`` collects the actions. Of carrying them out, only the bookkeeping is done here.
@@ -140,12 +142,12 @@ class _DryStage(MessageRules):
             bound.gate.acted(0, sample.time_ns)
         self._forge_what_waits(sample.time_ns, lambda link, _action: link == sample.link)
 
-        actions = tuple(action for _, action in self._actions)
-        return MessageResult(sample, actions, tuple(rule for rule, _ in self._actions), tuple(self._released))
+        return MessageResult(sample, tuple(self._actions), tuple(self._acting_rules), tuple(self._released))
 
     def note_action(self, rule: str, action: Action) -> None:
         """Add an action to the result of the current message."""
-        self._actions.append((rule, action))
+        self._actions.append(action)
+        self._acting_rules.append(rule)
 
     def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
         if self._live is not None:
@@ -275,7 +277,8 @@ class DryRun:
                 what = "a packet" if isinstance(sample, Sample) else f"a {sample.head.kind}"
                 at_s = (sample.time_ns - self._zero_ns) / 1e9
                 raise UserCodeError(f"{error}\nfor {what} {sample.link} at {at_s:.6f} s") from error
-            self._activate_waiting_rules(sample.time_ns)
+            if self._waiting:
+                self._activate_waiting_rules(sample.time_ns)
 
         if self._scripts is not None:
             self._scripts.done()

@@ -32,7 +32,7 @@ class Sample:
     number: int | None = None  # in a capture
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # a frozen one takes four times as long to make
 class MessageSample:
     """A Raft message to evaluate: its link, its time in ns from the start, its fields, and its id if it is recorded."""
 

@@ -68,8 +68,9 @@ class RulePreview:
                 self._add_packet(result)
 
     def _add_message(self, result: MessageResult) -> None:
-        if actions := result.describe_actions():
-            self._message_actions[result.sample.id] = actions
+        if not result.actions and not result.released:
+            return
+        self._message_actions[result.sample.id] = result.describe_actions()
         for rule in set(result.rules):
             self._hits[rule]["message"] += 1
 
@@ -104,6 +105,11 @@ class RulePreview:
             if start < stop:
                 self._message_actions[row["id"]] += dict.fromkeys(text for _, text in actions[start:stop])
                 self._unlisted_packets.difference_update(number for number, _ in actions[start:stop])
+
+    @property
+    def message_ids(self) -> tuple[int, ...]:
+        """The ids of the messages on which, or on whose packets, a rule would act."""
+        return tuple(filter(None, self._message_actions))
 
     def get_actions(self, message_id: int) -> list[str]:
         """Return a text for each action that a rule would take on the message or on its packets."""

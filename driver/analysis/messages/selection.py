@@ -85,10 +85,9 @@ def list_messages(
         from raftmon.driver.analysis.messages.rule_preview import RulePreview  # imports the rule engine
 
         preview = RulePreview(query.preview, recording, note)
+        wanted = dataclasses.replace(wanted, ids=preview.message_ids)
 
     rows = _select_rows(recording, wanted, before_wait, follow=query.follow)
-    if preview is not None:
-        rows = (row for row in rows if preview.get_actions(row["id"]))
     if query.lost:
         rows = _keep_lost(rows, note)
     if query.limit is not None and query.limit >= 0:

@@ -51,6 +51,7 @@ class Filter:
     since_ns: int | None = None
     until_ns: int | None = None
     after_id: int = 0
+    ids: tuple[int, ...] | None = None
 
     def condition(self, start_ns: int) -> SqlCondition:
         """Return the filter as one SQL condition. Raises InputError if ``where`` is invalid."""
@@ -60,6 +61,9 @@ class Filter:
             names = [f"kind{number}" for number in range(len(self.kinds))]
             parts.append(f"m.kind IN ({', '.join(':' + name for name in names)})")
             parameters.update(zip(names, self.kinds, strict=True))
+        if self.ids is not None:
+            parts.append("m.id IN (SELECT value FROM json_each(:ids))")
+            parameters["ids"] = orjson.dumps(self.ids).decode()
 
         for name, column, operator in (
             ("source", "m.source", "="),
