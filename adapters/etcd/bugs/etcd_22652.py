@@ -25,8 +25,7 @@ SCENARIO = Scenario(
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#linearizability",
 )
 CONNECTED_S = 6.0  # etcd changes its members only once all have been connected for 5 s
-ENDS_S = 1.0  # how long a removed member still serves
-LATE_MS = 700
+LATE_MS = 700  # less than the second for which a removed member still serves
 
 
 def play(stage: Stage) -> str | None:
@@ -48,8 +47,8 @@ def play(stage: Stage) -> str | None:
     stage.monitor.add(f"n1->n2 MsgApp commit > {index} drop")  # the next entry is the removal
     removal = stage.monitor.add(f"n1->n2 MsgHeartbeat commit > {index} hold")
     old_leader = stage.inner.topology.host("n1")
-    began = time.monotonic()
     stage.inner.adapter.remove_member(old_leader, old_leader, 5.0)  # type: ignore[attr-defined]
+    removed_at = time.monotonic()
     stage.until(stage.monitor.held, "n1 telling that its removal is committed", 5.0)
 
     # Behind a cut link, n2 learns that it is the only member, becomes the leader, and overwrites x.
@@ -59,13 +58,13 @@ def play(stage: Stage) -> str | None:
     new_client.write("x", 2)
 
     # With the bug, n1 answers without a quorum, and returns the old value.
-    elapsed_s = time.monotonic() - began
+    elapsed_ms = (time.monotonic() - removed_at) * 1000
     with contextlib.suppress(Definite, Indefinite):  # no answer, as it should be
         old_client.read("x")
 
     anomaly = stage.anomaly()
-    if anomaly is None and elapsed_s > ENDS_S:
-        raise CouldNotSetUp(f"n1 was read {elapsed_s:.1f} s after its removal, and ends after {ENDS_S:g} s")
+    if anomaly is None and elapsed_ms > LATE_MS:
+        raise CouldNotSetUp(f"n1 was read {elapsed_ms:.0f} ms after its removal, and may step down after {LATE_MS} ms")
     return anomaly
 
 
