@@ -15,7 +15,7 @@ from raftmon.adapters.declarations import SystemKind
 from raftmon.adapters.options import format_system_option, system_option
 from raftmon.adapters.secret_options import hide_secrets, reveal_secrets
 from raftmon.adapters.user_programs import locate_server
-from raftmon.setup.binaries.servers import resolve
+from raftmon.setup.binaries.servers import resolve, spec_of
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name, declared, of_system, plain_spec, servers_of
 from raftmon.setup.plugins.registry import kinds_of
@@ -24,6 +24,7 @@ from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.secret_variables import hide_in_program, hide_value, redact
 from raftmon.setup.util.shell_commands import find_option_values, replace_in_server_options
+from raftmon.setup.version import read_version
 
 DEFAULT_SYSTEM = "etcd"
 
@@ -175,6 +176,19 @@ def with_servers(system: str, spec: str | None, options: Mapping[str, Any]) -> t
     common_spec, servers = servers_of(spec)
     default_spec = common_spec or next(iter(servers.values()), None)
     return with_server(system, default_spec, options), node_servers(system, servers)
+
+
+def read_server_version(system: str, spec: str | None) -> str:
+    """Return the release of the server that ``with_server`` chooses, or an empty text if it is not known."""
+    kind = system_kind(system)
+    if kind.server is None:
+        return ""
+    if spec is None and kind.server_is_library:
+        return read_version(kind.server) or ""
+    try:
+        return resolve(of_system(spec_of(spec or kind.server), kind.server)).version
+    except InputError:  # the user's own command or folder
+        return ""
 
 
 def node_servers(system: str, servers: Mapping[str, str]) -> dict[str, str]:

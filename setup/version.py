@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 
-def read_version() -> str | None:
-    """Return the installed version, or None if only raftmon's folder is on Python's path."""
+def read_version(package: str = "raftmon") -> str | None:
+    """Return the installed version of a package, or None if only its folder is on Python's path."""
     import importlib.metadata  # slow, and few processes need it
 
     try:
-        return importlib.metadata.version("raftmon")
+        return importlib.metadata.version(package)
     except importlib.metadata.PackageNotFoundError:
         return None

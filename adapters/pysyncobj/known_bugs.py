@@ -45,4 +45,12 @@ KNOWN_BUGS = (
         after=[Precondition.POWER_CUT],
         signature=Signature(CLIENT_CHECKERS),
     ),
+    KnownBug(
+        "",
+        name="pysyncobj-repair",
+        title="a deposed leader's log is not repaired until the next snapshot",
+        since="0.3.15",  # the oldest release on which the scenario could be set up
+        newest_affected="0.3.17",
+        symptoms=["no repair"],
+    ),
 )

@@ -7,11 +7,13 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import NoReturn
 
+from raftmon.adapters.registry import read_server_version
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
-from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Precondition
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Precondition, known_bugs_of
 from raftmon.driver.analysis.anomalies.requests import HAS_COMPACTION
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken, Sighting, record_sighting
+from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken, Sighting, Stuck, record_sighting
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -28,6 +30,28 @@ class Anomaly(Exception):
         super().__init__(message)
         self.symptom = symptom
         self.also = also
+
+
+def record_known_bug(cluster: TestCluster, bug: KnownBug, sighting: Sighting) -> None:
+    """Record that a test has met a known bug. The cluster must recover all the same."""
+    record_sighting(sighting)
+    cluster.activity.known_bugs[sighting.bug] = bug.to_row()
+    cluster.activity.required_checks.add(RECOVERY)
+
+
+def recognize_stall(cluster: TestCluster, stuck: Stuck) -> None:
+    """Raise HasKnownBug if a known bug of the servers' versions explains that the cluster is stuck."""
+    settings = Recording(cluster.inner.folder).settings
+    specs = list(settings.servers.values()) or [settings.server]
+    for bug in known_bugs_of(settings.system):
+        if stuck.symptom not in bug.symptoms:
+            continue
+        versions = (read_server_version(settings.system, spec) for spec in specs)
+        if version := next(filter(bug.affects, versions), ""):
+            record_known_bug(cluster, bug, Sighting("", stuck.symptom, str(stuck), bug.name, version))
+            cluster.spent = True
+            cluster.activity.ending_bug = bug
+            raise HasKnownBug(f"{bug.link or bug.name} (version {version})\n{stuck}")
 
 
 class AnomalyJudge:
@@ -110,9 +134,7 @@ class AnomalyJudge:
                 is_eventless = bool(bug.name) and not bug.after and anomaly.symptom != bug.name
                 sentence = self._describe(anomaly, "with or without an event" if is_eventless else "")
                 self._known[name] = f"{bug.link} (version {version})\n{sentence}"
-                record_sighting(Sighting(self._feature, anomaly.symptom, sentence, name, version))
-                self._cluster.activity.known_bugs[name] = bug.to_row()
-                self._cluster.activity.required_checks.add(RECOVERY)
+                record_known_bug(self._cluster, bug, Sighting(self._feature, anomaly.symptom, sentence, name, version))
             return bug
         return None
 

@@ -15,14 +15,13 @@ from typing import Any, Protocol, TypeVar
 from raftmon.adapters.api_spec import NotDone
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.raft_traits import traits_of
-from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 from raftmon.driver.run.cluster.user_rules import RuleWatch
-from raftmon.driver.testing.anomalies import AnomalyJudge
+from raftmon.driver.testing.anomalies import AnomalyJudge, record_known_bug
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.first_try import REQUEST_ERRORS, first_try
 from raftmon.driver.testing.observed_cluster import ObservedCluster
-from raftmon.driver.testing.outcomes import HasKnownBug, NotSetUp, RuleBroken, Sighting, not_applicable, record_sighting
+from raftmon.driver.testing.outcomes import HasKnownBug, NotSetUp, RuleBroken, Sighting, not_applicable
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name
@@ -229,9 +228,7 @@ def report_parting_crashes(cluster: TestCluster) -> None:
         version = next(filter(bug.may_affect, versions), None)
         if version is None:
             raise RuleBroken(sentence)
-        record_sighting(Sighting("", bug.name, sentence, bug.name, version))
-        cluster.activity.known_bugs[bug.name] = bug.to_row()
-        cluster.activity.required_checks.add(RECOVERY)
+        record_known_bug(cluster, bug, Sighting("", bug.name, sentence, bug.name, version))
         messages.append(f"{bug.link} (version {version})\n{sentence}")
     raise HasKnownBug("\n".join(messages))
 

@@ -66,7 +66,14 @@ class RuleBroken(AssertionError):
 
 
 class Stuck(RuleBroken):
-    """The messages prove that a connected majority does not make progress. It names its Raft group."""
+    """The messages prove that a connected majority does not make progress. It names its Raft group.
+
+    ``symptom`` is the kind of the stall, as listed in ``KnownBug.symptoms``.
+    """
+
+    def __init__(self, message: str, symptom: str = "") -> None:
+        super().__init__(message)
+        self.symptom = symptom
 
 
 class LeaderHidden(NotInTime):

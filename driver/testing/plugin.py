@@ -47,6 +47,7 @@ from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.syscalls import is_linux
 
 with deferred_imports():
+    from raftmon.driver.testing.anomalies import recognize_stall
     from raftmon.driver.testing.callers import is_own_file
     from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
     from raftmon.driver.testing.cluster_slot import ClusterSlot
@@ -133,9 +134,10 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
     """Fail a test that forgot a ``with``, or that met a known bug if the options say so."""
     try:
-        result = yield
-        UNENTERED.check()
-        _conclude(item)
+        with _recognizing_stalls(item):
+            result = yield
+            UNENTERED.check()
+            _conclude(item)
     except HasKnownBug as bug:
         if item.config.getoption("raftmon_fail_known_bugs"):
             raise RuleBroken(f"known bug {bug}") from None
@@ -150,6 +152,17 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
         _add_circumstances(item, error)
         raise
     return result
+
+
+@contextlib.contextmanager
+def _recognizing_stalls(item: pytest.Item) -> Iterator[None]:
+    """Turn a stall of a block into HasKnownBug if the server's version is known to have it."""
+    try:
+        yield
+    except Stuck as stuck:
+        if _CLUSTER in item.stash:
+            recognize_stall(item.stash[_CLUSTER], stuck)
+        raise
 
 
 def _add_circumstances(item: pytest.Item, error: BaseException) -> None:

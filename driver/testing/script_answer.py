@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from raftmon.adapters.hooks import hooks
-from raftmon.adapters.registry import system, with_server
+from raftmon.adapters.registry import read_server_version, system, with_server
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, known_bugs_of
 from raftmon.driver.quantities import counted, enumerated
 from raftmon.driver.testing.features import features_of
@@ -24,7 +24,6 @@ from raftmon.driver.testing.outcomes import UNDECIDED, Ending
 from raftmon.driver.testing.reports import Summary
 from raftmon.driver.testing.script_output import FEATURES_SCRIPT, EarlierFindings, OutputLine, script_of, title_of
 from raftmon.driver.testing.start import choose_adapter
-from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.shell_commands import format_command
 
@@ -54,7 +53,7 @@ def identify_server(name: str, given: str | None, options: Mapping[str, object])
         options = with_server(name, given, dict(options))
         declared = features_of(system(name, options))
         bugs = known_bugs_of(name) if declared is None else declared.known_bugs
-        version = resolve(str(options["server"])).version if bugs and options.get("server") else ""
+        version = read_server_version(name, given) if bugs else ""
         return TestedServer(name, given or "", version, bugs, "" if declared is None else declared.left_out)
     return TestedServer(name)
 

@@ -61,6 +61,34 @@ def test_crash_in_an_unjudged_run(cluster):
     crash(cluster)
     show_bug(cluster)
 """
+STALLS = """
+import contextlib
+
+from raftmon.driver.testing.outcomes import Stuck
+from raftmon.driver.testing.steering.progress import replication
+
+@pytest.fixture(autouse=True)
+def impatient_oracle(monkeypatch):
+    monkeypatch.setattr(replication, "MOST_BEATS", 8)
+    monkeypatch.setattr(replication, "_LARGE_APPEND_BYTES", 10**9)
+
+@pytest.mark.cluster(nodes=3, attempts=3)
+def test_refusals(raft):
+    leader, follower, _ = raft.nodes
+    cluster = raft.cluster
+    cluster.isolate(leader)
+    for number in range(3):
+        with contextlib.suppress(Indefinite):
+            cluster.recorded(leader, 0.2).write("lost", number)
+    cluster.kill(leader)
+    for number in range(8):
+        eventually(lambda: cluster.client(follower).write(f"k{number}", "v" * 20_000) is None, "a write")
+    raft.require_progress()
+
+@pytest.mark.cluster(nodes=3, attempts=3)
+def test_another_stall(raft):
+    raise Stuck("n2 does not catch up", "no catch-up")
+"""
 REQUESTS = """
 def test_alike(cluster):
     fail_request(cluster, "alike", "n1 timed out after 7.1 s", "n2 timed out after 7.0 s")
@@ -91,6 +119,16 @@ def test_a_known_bug_excuses_only_its_own_crash(tmp_path):
     assert results["own_crash"].startswith("skipped")
     assert results["other_crash"].startswith("failure: invalid: n1 ended by itself")
     assert results["crash_in_an_unjudged_run"].startswith("failure: invalid: n1 ended by itself")
+
+
+@pytest.mark.extended
+@pytest.mark.servers
+@pytest.mark.sandbox
+def test_a_known_bug_excuses_only_its_own_stall(tmp_path):
+    _, results = run_cases(tmp_path, STALLS, "--system", "pysyncobj", "--server", "pysyncobj@0.3.17")
+    assert results["refusals"].startswith("skipped")
+    assert "pysyncobj-repair (version 0.3.17)" in (tmp_path / "results.xml").read_text()
+    assert results["another_stall"].startswith("failure: n2 does not catch up")
 
 
 @pytest.mark.servers

@@ -308,7 +308,8 @@ def test_a_leader_goes_back_after_each_refusal(recording, step):
 
     stall = recording.judge()
 
-    assert stall is None if step else stall.sentence.endswith("n1 does not repair its log")
+    assert (stall and stall.cause) == (None if step else StallCause.NO_REPAIR)
+    assert step or stall.sentence.endswith("n1 does not repair its log")
 
 
 def test_a_slow_follower_that_advances_is_not_stuck(recording):

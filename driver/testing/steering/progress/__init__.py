@@ -20,6 +20,7 @@ The bounds, by ``StallCause``:
 - ``NO_CATCH_UP``: a follower sends the leader 60 messages without a higher acknowledgement. The count restarts when the
   leader goes further back in the log, or sends an append of 64 KiB or more, which may fill the connection. Messages do
   not count while one of the first three snapshots has an open connection and no response.
+- ``NO_REPAIR``: the same, while the follower keeps refusing the leader's appends.
 - ``NO_COMMIT``: for 60 heartbeats, a leader does not commit its own entry that all connected nodes have. Systems whose
   heartbeats have no commit index are exempt.
 - ``NO_APPEND``: a leader that all nodes follow appends no write during 60 responses and 3 failed writes. Writes that

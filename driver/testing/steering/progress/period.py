@@ -23,6 +23,7 @@ class StallCause(enum.StrEnum):
     UNUSED_MAJORITY = "unused majority"
     NO_LEADER = "no leader"
     NO_CATCH_UP = "no catch-up"
+    NO_REPAIR = "no repair"
     NO_COMMIT = "no commit"
     NO_APPEND = "no append"
 

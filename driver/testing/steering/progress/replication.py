@@ -103,11 +103,13 @@ class Reign:
         recent = [sent for sent in to_follower if sent.time_ns > beats[len(beats) // 2].time_ns]
         refusals = [beat for beat in beats if beat.kind in RESPONSE_KINDS and beat.reject]
 
+        kind = StallCause.NO_CATCH_UP
         if not recent:
             node, cause = leader, f"{leader} sends it nothing"
         elif all(beat.kind in REQUEST_KINDS for beat in beats):
             node, cause = follower, f"{follower} asks for votes, and does not respond to {leader}"
         elif refusals and refusals[-1].time_ns > recent[0].time_ns:
+            kind = StallCause.NO_REPAIR
             node, cause = leader, f"{follower} refuses the appends, and {leader} does not repair its log"
         elif data and data[-1].time_ns >= recent[0].time_ns:
             node, cause = follower, f"{follower} does not acknowledge what {leader} sends it again and again"
@@ -120,7 +122,7 @@ class Reign:
             f"{follower} does not catch up with {leader}, leader of term {self.term}: it still lacks entry "
             f"{self.last_index} after {len(beats)} of its messages to {leader}; {cause}"
         )
-        return Stall(StallCause.NO_CATCH_UP, node, sentence, [*data[-1:], beats[0], *recent[-1:], beats[-1]])
+        return Stall(kind, node, sentence, [*data[-1:], beats[0], *recent[-1:], beats[-1]])
 
     def _find_missing_commit(self) -> Iterator[Stall]:
         if self._candidacy is None or not self._followers or self._period.leaving:

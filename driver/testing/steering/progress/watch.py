@@ -106,7 +106,7 @@ class ProgressWatch:
             self._note_transfers(recording)
             stall = find_stall(recording, replace(self.period, nodes=nodes))
             if stall is not None and self._is_intact():
-                raise Stuck(f"group {name}: {stall}" if name and len(groups) > 1 else str(stall))
+                raise Stuck(f"group {name}: {stall}" if name and len(groups) > 1 else str(stall), stall.cause)
         # On a busy machine, the checks must not slow down the test, which would then produce more messages to check.
         self.postpone(max(_CHECK_EVERY_S, 3 * (time.monotonic() - began_s)))
 
