@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
+from rich.console import JustifyMethod
 from rich.table import Table
 
 from raftmon.driver.escaping import markdown_link, markdown_table, markdown_text
@@ -69,7 +70,8 @@ def results(reproductions: Reproductions) -> Table:
     """Return a table with a row per scenario."""
     table = Table(box=None, pad_edge=False, header_style="dim")
     for name in ("name", "affected", "shown", "control", "shown", "seconds"):
-        table.add_column(name, justify="right" if name in ("shown", "seconds") else "left")
+        justify: JustifyMethod = "right" if name in ("shown", "seconds") else "left"
+        table.add_column(name, justify=justify, overflow="fold", no_wrap=name == "name")
 
     for loaded, result in reproductions:
         table.add_row(

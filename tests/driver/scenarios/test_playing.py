@@ -4,13 +4,14 @@ import re
 import threading
 
 import pytest
+from rich.console import Console
 
 from raftmon.driver.cli import main
 from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, LoadedScenario, load_scenario
 from raftmon.driver.scenarios.reproduction import estimate_left_s
 from raftmon.driver.scenarios.runner import name_call, plan_attempts, read_recorded_results, to_reproduce
 from raftmon.driver.scenarios.scenario import Scenario
-from raftmon.driver.scenarios.tables import page, time_taken
+from raftmon.driver.scenarios.tables import page, results, time_taken
 from raftmon.driver.storage.run_folder import RunFolder, find_run
 from raftmon.driver.trials.trial_pool import TrialPool
 from tests.support.fake_trials import attempt_row, fake_attempts
@@ -121,6 +122,20 @@ def test_the_page_has_the_counts_the_time_and_the_machine():
     text = page(found, "Linux 6, 2 processors")
     assert "| etcd@1 | 1 of 3 (1 not set up) | etcd@2 | 0 of 1 |" in text
     assert "Measured on 2 processors." in text
+
+
+def test_a_narrow_table_cuts_no_name_and_no_count():
+    name = "a-scenario-with-a-rather-long-name"
+    found = _found(_loaded(name))
+    for outcome in (_outcome(BROKEN, "no leader"), _outcome(SHOWN, "seen")):
+        found[0][1].affected.add(outcome)
+    console = Console(width=70)
+
+    with console.capture() as printed:
+        console.print(results(found))
+
+    assert name in printed.get()
+    assert "…" not in printed.get()
 
 
 def test_a_page_keeps_the_rows_of_scenarios_that_were_not_played():
