@@ -118,9 +118,11 @@ def add_outages(
     waits = [(each.start_ns, each.stop_ns, each.at_least) for each in facts.connection_waits if each.is_outage]
     everyone = list(read_requests(history, timeout_ns, work_ended_ns(recording.settings, facts), waits))
     known_nodes = _count_known_nodes(recording.settings)
-    found = []
-    for requests in everyone:
-        found += [(requests, outage) for outage in requests.find_outages(account.zero_ns, least_ms, known_nodes)]
+    found = [
+        (requests, outage)
+        for requests in everyone
+        for outage in requests.find_outages(account.zero_ns, least_ms, known_nodes)
+    ]
     refusals = list(find_refused_writes(everyone[0], account.zero_ns))
     if not found and not refusals:
         return Downtime()
