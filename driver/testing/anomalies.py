@@ -42,7 +42,7 @@ def record_known_bug(cluster: TestCluster, bug: KnownBug, sighting: Sighting) ->
 def recognize_stall(cluster: TestCluster, stuck: Stuck) -> None:
     """Raise HasKnownBug if a known bug of the servers' versions explains that the cluster is stuck."""
     settings = Recording(cluster.inner.folder).settings
-    specs = list(settings.servers.values()) or [settings.server]
+    specs: list[str | None] = [*settings.servers.values()] or [settings.server]
     for bug in known_bugs_of(settings.system):
         if stuck.symptom not in bug.symptoms:
             continue
