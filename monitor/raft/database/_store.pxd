@@ -4,6 +4,8 @@ cimport cython
 
 from raftmon.monitor.raft.message cimport Entry, RaftMessage
 
+cdef object _NULL
+
 cdef class _RowBatch:
     cdef object _connection, _insert_one, _insert_many
     cdef Py_ssize_t _width

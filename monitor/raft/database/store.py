@@ -9,6 +9,7 @@ This file is also compiled where that can be done, with the types in ``_store.px
 from __future__ import annotations
 
 import contextlib
+import math
 import sqlite3
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -44,6 +45,8 @@ _LARGEST = (1 << 63) - 1  # SQLite's limit. A larger number, as in a forged mess
 MOST_TIMES = 16  # the same entry is written; a leader may send the same thousand entries a thousand times
 MAX_SENT = 40_000
 _ROWS_PER_INSERT = 32  # older versions of SQLite allow 999 parameters
+# SQLite binds NaN as NULL. For None, as for a bool, Python's sqlite3 first searches for an adapter, which is slow.
+_NULL = math.nan
 _UPDATE_FATE = (
     "UPDATE messages SET verdict = ?, action = ?, delivered = ?, arrival = ?, late_ns = ?, copies_ns = ? WHERE id = ?"
 )
@@ -97,7 +100,6 @@ def _make_row(
 ) -> tuple[Any, ...]:
     """Return the row for the table ``messages``."""
     entries = message.entries
-    first = entries[0].index if entries else None
     action = None if treatment is None else treatment.action
     return (
         message_id,
@@ -110,21 +112,21 @@ def _make_row(
         message.index,
         message.commit,
         len(entries),
-        first,
-        entries[-1].index if entries else None,
+        entries[0].index if entries else _NULL,
+        entries[-1].index if entries else _NULL,
         1 if message.reject else 0,
         message.reject_hint,
-        message.context or None,
-        message.snapshot_index or None,
-        message.snapshot_term or None,
+        message.context or _NULL,
+        message.snapshot_index or _NULL,
+        message.snapshot_term or _NULL,
         message.group,
         message.channel.stream,
         message.first_packet,
         message.last_packet,
         message.size,
-        None if treatment is None else treatment.text or None,
-        delivered,
-        None if action is None else action.value,
+        _NULL if treatment is None else treatment.text or _NULL,
+        _NULL if delivered is None else int(delivered),
+        _NULL if action is None else action.value,
     )
 
 
@@ -248,11 +250,11 @@ class MessageStore:
                     entry.index,
                     entry.term,
                     operation.name,
-                    text_of(operation.key) if operation.key else None,
-                    value[:KEPT_VALUE] or None,
+                    text_of(operation.key) if operation.key else _NULL,
+                    value[:KEPT_VALUE] or _NULL,
                     len(value),
-                    f"{operation.request_id:x}" if operation.request_id else None,
-                    operation.detail or None,
+                    f"{operation.request_id:x}" if operation.request_id else _NULL,
+                    operation.detail or _NULL,
                 )
                 self._entry_rows.add(row)
 
