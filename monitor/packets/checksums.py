@@ -15,7 +15,6 @@ from raftmon.monitor.packets.headers import (
     IPV4_CHECKSUM,
     IPV4_HEADER_BYTES,
     IPV4_PAIR_BYTES,
-    IPV4_TOTAL_LENGTH,
     IPV6_ADDRESSES,
     is_later_ipv4_fragment,
     locate_transport,
@@ -26,12 +25,8 @@ _UDP = socket.IPPROTO_UDP
 _MIN_HEADER_BYTES = {_TCP: 20, _UDP: 8}
 _CHECKSUM_OFFSET = {_TCP: 16, _UDP: 6}
 _NO_CHANGE = 0xFFFF  # a zero of ones' complement
-_pack_word = struct.Struct(">H").pack
-
-# Offsets in the header of IPv4.
-_TOTAL_LENGTH_AT = IPV4_TOTAL_LENGTH.start
-_FRAGMENT_AT = 6
-_PROTOCOL_AT = 9
+# Of IPv4: version and header length, total length, fragment, protocol, and both addresses as one number.
+_IPV4_FOR_SUM = struct.Struct("!BxHxxHxBxxQ").unpack_from
 _HEADER_CHECKSUM_AT = IPV4_CHECKSUM.start
 _ADDRESSES_AT = IPV4_ADDRESSES.start
 
@@ -54,32 +49,26 @@ def completed(data: bytes, compute_checksum: Callable[[bytes], int] = internet_c
     The kernel then stores only the sum of the pseudo header (CHECKSUM_PARTIAL, linux/skbuff.h).
     """
     # Only complete TCP and UDP packets in IPv4 are considered.
-    size = len(data)
-    if size < IPV4_HEADER_BYTES or data[0] >> 4 != 4 or _read_word(data, _TOTAL_LENGTH_AT) != size:
+    if len(data) < IPV4_HEADER_BYTES:
         return data
-    if _read_word(data, _FRAGMENT_AT) & 0x3FFF:  # the flag "more fragments", and the offset
+    first_byte, total_length, fragment, protocol, addresses = _IPV4_FOR_SUM(data)
+    if first_byte >> 4 != 4 or fragment & 0x3FFF or total_length != len(data):  # 0x3FFF: more fragments, and offset
         return data
-    start = (data[0] & 15) * 4
-    protocol = data[_PROTOCOL_AT]
-    if start < IPV4_HEADER_BYTES or protocol not in _MIN_HEADER_BYTES or size - start < _MIN_HEADER_BYTES[protocol]:
+    start = (first_byte & 15) * 4
+    length = total_length - start
+    if start < IPV4_HEADER_BYTES or protocol not in _MIN_HEADER_BYTES or length < _MIN_HEADER_BYTES[protocol]:
         return data
 
-    pseudo_header_sum = protocol + size - start
-    for offset in range(_ADDRESSES_AT, _ADDRESSES_AT + 8, 2):
-        pseudo_header_sum += _read_word(data, offset)
     offset = start + _CHECKSUM_OFFSET[protocol]
-    if _read_word(data, offset) != (pseudo_header_sum % 0xFFFF or 0xFFFF):  # as in ``internet_checksum``
+    partial_sum = (addresses + protocol + length) % 0xFFFF or 0xFFFF  # as in ``internet_checksum``
+    if data[offset] << 8 | data[offset + 1] != partial_sum:
         return data
 
     # The field already holds the pseudo header's sum, so the segment's own bytes are enough.
     checksum = compute_checksum(data[start:])
     if protocol == _UDP and checksum == 0:  # RFC 768: zero would mean "none"
         checksum = 0xFFFF
-    return b"".join((data[:offset], _pack_word(checksum), data[offset + 2 :]))
-
-
-def _read_word(data: bytes, offset: int) -> int:
-    return data[offset] << 8 | data[offset + 1]
+    return data[:offset] + checksum.to_bytes(2, "big") + data[offset + 2 :]
 
 
 def _word_sum(data: bytes) -> int:
