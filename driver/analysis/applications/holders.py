@@ -67,7 +67,7 @@ class HolderConflict:
             return f"{stale.instance} and {self.successor.instance} both held {stale.lock} with token {stale.token}"
         late_s = (self.time_ns - self.successor.start_ns) / 1e9
         last_s = (stale.stop_ns - self.successor.start_ns) / 1e9
-        when = f"from {late_s:.3f} s until {last_s:.3f} s" if last_s - late_s >= 0.001 else f"{late_s:.3f} s"
+        when = f"as late as {last_s:.3f} s" if last_s - late_s >= 0.001 else f"{late_s:.3f} s"
         return (
             f"{self.name_holder(stale)} acted as the holder of {stale.lock} {when} "
             f"after {self.name_holder(self.successor)} took over"

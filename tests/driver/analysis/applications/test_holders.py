@@ -172,7 +172,7 @@ def test_two_holders_in_one_process_are_named_by_their_ids():
 def test_a_lasting_split_brain_does_not_read_as_a_race():
     both = "; ".join(["c2 holder x token=2; c1 holder x token=1"] * 4)
     result = check_holders(parse_script(f"c1 holder x token=1; {both}; c2 holder x token=2"))
-    assert "two holders at once for 7.0 s: c1 (token 1) acted as the holder of x from 1.000 s until 7.000 s after" in (
+    assert "two holders at once for 7.0 s: c1 (token 1) acted as the holder of x as late as 7.000 s after" in (
         result.sentence
     )
 
