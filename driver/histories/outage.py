@@ -34,14 +34,17 @@ class Outage:
 
     def describe(self) -> str:
         """Return one line on who was affected, and when. It has no end, which rounding could set against the length."""
-        lack = "accepted no write" if self.of_writes else "served no client"
-        if not self.of_clients:
-            lack = "answered no leader" if self.node else "had no leader with a majority"
         length, when = format_duration(self.ms), f"starting at {self.start_s:z.1f} s"
         if self.at_least:
             end = "until the clients stopped" if self.of_clients else "to the end"
             length, when = f"at least {length}", f"from {self.start_s:z.1f} s {end}"
-        return f"{self.node or 'the whole cluster'} {lack} for {length}, {when}"
+        return f"{self._describe_lack()} for {length}, {when}"
+
+    def _describe_lack(self) -> str:
+        lack = "accepted no write" if self.of_writes else "served no client"
+        if not self.of_clients:
+            lack = "answered no leader" if self.node else "had no leader with a majority"
+        return f"{self.node or 'the whole cluster'} {lack}"
 
     def __str__(self) -> str:
         return self.describe()

@@ -95,11 +95,13 @@ class Incident(Outage):
 
     Only a diagnosis has ``remarks``: what the packets add, such as the entries that a node fell behind. An outage of
     the cluster has ``only_asked`` if the clients tried just that node, as with ``--pin``. Others may have served them.
+    It has ``cut_off_hosts`` if only those client hosts asked, and they were cut off. The cluster may have been healthy.
     """
 
     phases: tuple[Phase, ...]
     remarks: tuple[str, ...] = ()
     only_asked: str | None = None
+    cut_off_hosts: tuple[str, ...] = ()
 
     @property
     def causes(self) -> tuple[str, ...]:
@@ -126,9 +128,14 @@ class Incident(Outage):
         )
         if len(parts) == 1 and not (first and parts[0].kind is PhaseKind.FAULT):
             text += f"; {parts[0].text}"
-        if self.only_asked:
+        if self.cut_off_hosts:
+            text += "; no other client asked"
+        elif self.only_asked:
             text += f"; the clients asked only {self.only_asked}"
         return text
+
+    def _describe_lack(self) -> str:
+        return f"{enumerated(self.cut_off_hosts)} got no response" if self.cut_off_hosts else super()._describe_lack()
 
     def __str__(self) -> str:
         return self.format_among(())
@@ -163,8 +170,9 @@ class Incident(Outage):
         """Return the fields, with ``ms`` and the first line as ``text``."""
         phases = list(map(_format_phase, self.phases))
         row = {**asdict(self), "ms": self.ms, "text": self.describe(), "causes": self.causes, "phases": phases}
-        if not self.remarks:
-            del row["remarks"]
+        for name in ("remarks", "cut_off_hosts"):
+            if not row[name]:
+                del row[name]
         return row
 
     @classmethod

@@ -58,6 +58,16 @@ def read_waiting(account: Account, requests: Requests, outage: Outage, *, has_pr
     return Waiting(asked.pop() if len(asked) == 1 else outage.node, begin, end, obstacles, hosts, last, other_hosts)
 
 
+def list_cut_off_hosts(account: Account, requests: Requests, outage: Outage) -> tuple[str, ...]:
+    """Return the client hosts that waited in the middle of an outage, if each was cut off while others were idle."""
+    middle_ns = sum(account.locate(outage)) // 2
+    cuts = [cut for fault in account.faults for cut in fault.cuts if cut.start_ns <= middle_ns]
+    cut_off = {end for cut in cuts if cut.stop_ns is None or middle_ns < cut.stop_ns for end in cut.ends}
+    waiting_hosts = requests.list_hosts(middle_ns, middle_ns)
+    has_other_hosts = not cut_off.issuperset(account.client_hosts)
+    return tuple(sorted(filter(None, waiting_hosts))) if has_other_hosts and waiting_hosts <= cut_off else ()
+
+
 def _list_pauses(account: Account, requests: Requests, begin: TimedFact, end: TimedFact) -> Iterator[Obstacle]:
     """Yield the times of an outage in which the clients could not have noticed a recovery."""
     for stall in account.log.client_stalls:

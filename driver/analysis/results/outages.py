@@ -12,7 +12,7 @@ from typing import NamedTuple
 from raftmon.driver.analysis.account.reading import read_account, read_packets
 from raftmon.driver.analysis.account.record import MOMENT_NS, TRIPS_PER_CALL, Account, Packets, RaftAccount, TcpStall
 from raftmon.driver.analysis.account.tenures import list_reported_tenures
-from raftmon.driver.analysis.incidents.clients import Waiting, find_refused_writes, read_waiting
+from raftmon.driver.analysis.incidents.clients import Waiting, find_refused_writes, list_cut_off_hosts, read_waiting
 from raftmon.driver.analysis.incidents.phases import Investigation
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.histories.history import NEVER, History
@@ -154,6 +154,8 @@ def add_outages(
             continue  # the clients happened to send nothing but writes
         if incident.node is None and len(asked) == 1 < len(account.members):
             incident = replace(incident, only_asked=asked[0])
+        if incident.node is None:
+            incident = replace(incident, cut_off_hosts=list_cut_off_hosts(account, requests, outage))
         own_ms, waited_ms = _measure_news_ms(incident, [each for each in incidents if each.node is None])
         if own_ms >= least_ms:
             incidents.append(incident)

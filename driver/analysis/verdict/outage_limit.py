@@ -64,6 +64,10 @@ def compare_with_limit(outages: list[Incident], limit_s: float) -> Result:
     if counted_ms <= limit_s * 1000:
         sentence = f"valid: {limit} was kept: the longest outage counts {length}"
         return Result(Valid.YES, OUTAGE_LIMIT, sentence, details)
+    if longest.cut_off_hosts:
+        hosts = enumerated(longest.cut_off_hosts)
+        sentence = f"unknown: {hosts} waited beyond {limit} behind a cut, and no other client asked"
+        return Result(Valid.UNKNOWN, OUTAGE_LIMIT, sentence, details).with_advice("let every client send requests")
     if longest.only_asked:
         sentence = f"unknown: {longest.only_asked} exceeded {limit}, but no client asked another node"
         return Result(Valid.UNKNOWN, OUTAGE_LIMIT, sentence, details).with_advice("let the clients use all nodes")

@@ -106,6 +106,19 @@ def test_a_cut_of_a_client_host_explains_only_the_waits_of_that_host(measure, ho
     assert [each.causes for each in measure(waiting, served, faults=[cut]).incidents] == [causes]
 
 
+@pytest.mark.parametrize(("host", "begins"), [("c1", "c1 got no response"), ("c2", "the whole cluster served no")])
+def test_the_wait_of_a_host_that_is_cut_off_is_no_outage_of_the_whole_cluster(measure, host, begins):
+    cut = FaultRecord(
+        "cut", 1000 * MS, 4400 * MS, "cut", cuts=(CutPeriod(1000 * MS, 4400 * MS, frozenset([host, "n3"])),)
+    )
+    waiting = [replace(each, host="c1") for each in ask("n3", 1000, 4400)]
+    idle = [replace(each, host="c2") for each in ask("n1") if not 900 * MS < each.call_ns < 4500 * MS]
+
+    incident = measure(waiting, idle, faults=[cut], client_hosts=["c1", "c2"]).incidents[0]
+
+    assert Incident.from_json(incident.to_json()).describe().startswith(begins)
+
+
 def test_a_fault_that_began_long_after_an_outage_is_not_its_cause(measure):
     faults = [
         FaultRecord("rule mine", 1000 * MS, 6000 * MS, "rule mine"),

@@ -62,6 +62,10 @@ def test_the_sentence_has_the_time_that_counts_and_the_rest():
     )
 
 
+def test_a_client_that_is_cut_off_cannot_accuse_the_cluster():
+    assert compare_with_limit([make_outage((PhaseKind.FAULT, 5), cut_off_hosts=("c1",))], 3).valid is Valid.UNKNOWN
+
+
 def test_clients_of_one_node_cannot_accuse_the_cluster():
     assert compare_with_limit([make_outage((PhaseKind.FAULT, 5), only_asked="n2")], 3).valid is Valid.UNKNOWN
 
