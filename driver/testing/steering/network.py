@@ -11,6 +11,7 @@ from typing import NoReturn, TypeVar
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.quantities import counted
+from raftmon.driver.run.cluster.lives import Death
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.monitor_fixture import TestMonitor
@@ -178,9 +179,19 @@ class SteeredNetwork:
         The test fails at once if a node ends by itself. After damage or new members, only restarted nodes count.
         """
 
-        def poll() -> T | None:
+        def try_once() -> T | None:
             result, _ = waiting.attempt(ask, (), (Definite, Indefinite))
-            if not result and timeout_s:
+            return result
+
+        def poll() -> T | None:
+            result = try_once()
+            if result or not timeout_s or not self._list_deaths(is_waiting=True):
+                return result
+
+            # The messages before a crash can name the rule that was broken, but the recorder may lag behind.
+            self._log.catch_up()
+            result = try_once()
+            if not result:
                 self._require_alive(is_waiting=True)
             return result
 
@@ -241,13 +252,16 @@ class SteeredNetwork:
 
     def _require_alive(self, *, is_waiting: bool = False) -> None:
         """Raise RuleBroken if a node has ended by itself. While a step ``is_waiting``, see ``within``."""
-        # The verdict on the run judges the crashes of nodes that were started again, because a fault may excuse them.
-        inner = self.cluster.inner
-        for death in inner.lives.list_lasting_deaths():
-            if is_waiting and (death.node in self.may_exit or not self._is_watched(death.node)):
-                continue
-            if inner.lives.claim(death) and death.node not in self.may_exit:
+        for death in self._list_deaths(is_waiting=is_waiting):
+            if self.cluster.inner.lives.claim(death) and death.node not in self.may_exit:
                 raise RuleBroken(death.describe_with_log())
+
+    def _list_deaths(self, *, is_waiting: bool) -> list[Death]:
+        # The verdict on the run judges the crashes of nodes that were started again, because a fault may excuse them.
+        deaths = self.cluster.inner.lives.list_lasting_deaths()
+        if not is_waiting:
+            return deaths
+        return [death for death in deaths if death.node not in self.may_exit and self._is_watched(death.node)]
 
     def _is_watched(self, node: str) -> bool:
         """Whether a node's end fails a step that waits."""
