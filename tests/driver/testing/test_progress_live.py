@@ -14,6 +14,7 @@ from raftmon.driver.testing.scripts.raft.test_awkward_states import BROKEN_SNAPS
 from raftmon.driver.testing.scripts.raft.transfers import allow_snapshot, miss_writes
 from raftmon.driver.testing.steering.progress import replication, under_load, watch
 from raftmon.driver.testing.steering.progress import watch as watch_module
+from raftmon.driver.testing.steering.progress.period import Stall, StallCause
 from raftmon.driver.testing.steering.progress.under_load import LoadProgress
 from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.errors import InputError
@@ -23,6 +24,8 @@ from raftmon.testing import RuleBroken
 from raftmon.testing import replication as replicating
 
 pytestmark = pytest.mark.cluster(attempts=3)
+
+STALL = Stall(StallCause.NO_COMMIT, "n1", "stuck", evidence=())
 
 
 def keep_after_heal(raft, monkeypatch, *allowed):
@@ -122,7 +125,7 @@ def test_the_oracle_counts_only_with_an_undisturbed_majority(cluster, monitor):
 
 @pytest.mark.cluster(spares=1)
 def test_a_rule_that_is_over_and_a_new_voter_end_the_oracles_period(cluster, monitor, monkeypatch):
-    monkeypatch.setattr(watch_module, "find_stall", lambda *_: "stuck")
+    monkeypatch.setattr(watch_module, "find_stall", lambda *_: STALL)
     with contextlib.closing(LoadProgress(cluster)) as progress:
         watch = progress.watch()
         eventually(cluster.messages, "a recorded message")
@@ -162,6 +165,6 @@ def test_a_users_test_under_load_fails_if_the_oracle_finds_a_stall_during_its_fa
         with load.fault(fault):
             load.await_writes()
         with monkeypatch.context() as patch:
-            patch.setattr(watch_module, "find_stall", lambda *_: "stuck")
+            patch.setattr(watch_module, "find_stall", lambda *_: STALL)
             with pytest.raises(RuleBroken, match="stuck"):
                 load.check_progress()
