@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -161,11 +162,16 @@ def _allow_for_sync(check: Callable[[History], Result], history: History) -> Res
     if result.valid is not Valid.NO or not any(map(_is_after_sync, history)):
         return result
 
+    # A session sees its own writes in any case. One address proves less, because it may be that of a load balancer.
+    clients_by_key = defaultdict(set)
+    for operation in history:
+        clients_by_key[operation.key].add(operation.process)
+
     # Without the promise of the sync, these reads are like other late ones: only their versions can be checked.
     lenient = []
     for operation in history:
         extra = operation.extra or {}
-        if not _is_after_sync(operation):
+        if not _is_after_sync(operation) or len(clients_by_key[operation.key]) == 1:
             lenient.append(operation)
         elif "version" in extra:
             lenient.append(replace(operation, extra={**extra, "synced": False}))

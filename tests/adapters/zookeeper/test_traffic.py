@@ -59,3 +59,16 @@ def test_a_stale_read_after_a_sync_is_reported_and_accuses_no_server(tmp_path, r
 
     assert verdict == expected, sentence
     assert expected != "unknown" or "a read after a sync was stale" in sentence
+
+
+@pytest.mark.parametrize(("read", "expected"), [((2, 2), "valid"), ((1, 1), "invalid")])
+def test_a_session_must_see_its_own_write(tmp_path, read, expected):
+    packets: list = []
+    session = Session(packets)
+    session.write(1, 1)
+    session.write(3, 2)
+    session.read_after_sync(10, *read)
+
+    verdict, sentence, _ = checked(write_capture(tmp_path / "made.pcapng", packets), closed=True)
+
+    assert verdict == expected, sentence
