@@ -91,14 +91,15 @@ class MessageRecord:
         ports: Collection[int] | None = None,
         codecs: Sequence[Codec] = BUILT_IN,
         run_notes: RunNotes | None = None,
+        is_foreign: bool = False,
         **meta: Any,
     ) -> None:
         """``names`` maps IP addresses to node names. If ``live``, the file can be read at any time. ``ports`` are the
         servers' ports to decode (None: all). ``codecs`` are the protocols. ``run_notes`` tell the checks
-        what no message shows. A recording that is neither live nor that of a run is a foreign capture.
+        what no message shows. If ``is_foreign``, raftmon did not run the nodes, and may miss links and new disks.
         """
         self.decoder = Decoder(names, ports=ports, codecs=codecs, forgiving=True)
-        self._is_foreign = not live and (run_notes is None or run_notes.read_restarts() is None)
+        self._is_foreign = is_foreign
         self._begin_checks()
         if run_notes is not None:
             self.decoder.directory.incarnations.told = run_notes.read_data_changes
@@ -357,6 +358,7 @@ class MessageSink:
         codecs: Sequence[Codec] = BUILT_IN,
         clock_ns: Callable[[], int] = time.monotonic_ns,
         skipped_hosts: Collection[str] = (),
+        is_foreign: bool = False,
     ) -> None:
         self._skipped_hosts = frozenset(skipped_hosts)
         self.record = MessageRecord(
@@ -365,6 +367,7 @@ class MessageSink:
             live=True,
             codecs=codecs,
             run_notes=RunNotes(path.with_name("events.jsonl")),
+            is_foreign=is_foreign,
             clock="monotonic",
             wall_offset_ns=wall_offset_ns,
         )
@@ -428,6 +431,7 @@ def decode_capture(
     notes = CaptureNotes() if notes is None else notes
     packets = read_capture(path, notes)
     first = next(packets, None)  # an unreadable capture fails here, before any file is created
+    run_notes = RunNotes.beside(path)
 
     with written_whole(target) as draft, uncollected():  # nothing here makes cycles
         record = MessageRecord(
@@ -436,7 +440,8 @@ def decode_capture(
             live=False,
             ports=ports,
             codecs=codecs,
-            run_notes=RunNotes.beside(path),
+            run_notes=run_notes,
+            is_foreign=run_notes.read_restarts() is None,
             clock="utc",
             wall_offset_ns=0,
             capture=str(path),

@@ -91,6 +91,7 @@ def default_sink(config: MonitorConfig) -> MessageSink | None:
         # Clients send no Raft messages. Their TLS and the gaps in their packets would count as those of nodes.
         skipped_hosts=find_client_hosts(config),
         codecs=asked_first(config.decode, all_codecs(config.codecs)),
+        is_foreign=config.mode == "attach",
     )
 
 

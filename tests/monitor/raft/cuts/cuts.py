@@ -99,7 +99,7 @@ def find_violations(packets, recording="", *, is_named=False, is_own=False):
     codecs = all_codecs(["raft"]) if recording.startswith("raft") else BUILT_IN  # that codec reads only on request
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "messages.sqlite")
-        record = MessageRecord(path, names, live=is_own, codecs=codecs, clock="utc", wall_offset_ns=0)
+        record = MessageRecord(path, names, live=False, codecs=codecs, is_foreign=not is_own, clock="utc")
         for number, packet in enumerate(packets, start=1):
             record.packet(number, packet.time_ns, packet.data, None, None)
         summary = record.finish()

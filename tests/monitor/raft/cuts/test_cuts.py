@@ -14,6 +14,8 @@ from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
 from raftmon.driver.cli import main
+from raftmon.monitor.config import MonitorConfig
+from raftmon.monitor.recorder.recorder import default_sink
 from tests.monitor.raft.cuts.cuts import DATA, TRACELESS, capture_on, cut, draw, find_violations, load
 
 pytestmark = pytest.mark.extended
@@ -100,3 +102,16 @@ def test_two_followers_of_five_do_not_show_a_leader_that_acts_alone():
     violations, summary = find_violations(capture_on(["10.77.4.2", "10.77.5.2"], load("etcd")), is_named=True)
 
     assert (violations, summary["conformance"]["unproven"]) == ([], ["commit_majority"])
+
+
+@pytest.mark.parametrize(("mode", "is_accused"), [("attach", False), ("transparent", True)])
+def test_only_the_monitor_of_a_run_knows_that_no_link_passes_it_by(tmp_path, mode, is_accused):
+    config = MonitorConfig(1, (), str(tmp_path), "", 0, 0, mode=mode, decode="etcd")
+    record = default_sink(config).record
+    for number, packet in enumerate(capture_on(["10.77.4.2", "10.77.5.2"], load("etcd")), start=1):
+        record.packet(number, packet.time_ns, packet.data, None, None)
+
+    summary = record.finish()
+
+    assert bool(summary["violations"]) == is_accused
+    assert ("commit_majority" in summary["conformance"]["unproven"]) != is_accused
