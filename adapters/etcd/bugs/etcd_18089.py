@@ -13,8 +13,9 @@ SCENARIO = Scenario(
     promise_source="https://etcd.io/docs/v3.4/learning/api/#watch-streams",
 )
 _WATCH = {"request": "watch", "arguments": {"revision": "last"}}
-PROGRAM = {"finding": "a response is wrong", "steps": [PUT, DELETE, {"fault": "compact"}, _WATCH]}
+_COMPACTED = [PUT, DELETE, {"fault": "compact"}, {"fault": "wait"}]  # etcd responds before it removes the revisions
+PROGRAM = {"finding": "a response is wrong", "steps": [*_COMPACTED, _WATCH]}
 CONTROL = {**PROGRAM, "steps": [PUT, DELETE, _WATCH]}
-_WATCHED = {"finding": "a watch is wrong", "steps": [PUT, DELETE, {"fault": "compact"}, {"fault": "wait"}]}
+_WATCHED = {"finding": "a watch is wrong", "steps": _COMPACTED}
 VARIANTS = ((_WATCHED, {**_WATCHED, "steps": [PUT, DELETE]}),)
 """The watches that the search opens after the last step miss it, too."""
