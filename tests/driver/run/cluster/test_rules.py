@@ -1,5 +1,7 @@
 """The rules of faults and of the user on a running cluster."""
 
+import threading
+
 import pytest
 
 from raftmon.monitor.rules.actions.kinds import Kill, Pause
@@ -61,6 +63,23 @@ def test_a_fault_counts_as_removed_when_its_last_rule_is(simulation, partitioned
     simulation.monitor.counts["cut"]["removed_ns"] = 9
     assert partitioned.find_removal_ns("cut") == 9
     assert partitioned.find_removal_ns("another") is None
+
+
+def test_a_fault_that_removes_its_own_rules_meanwhile_was_not_ended_by_the_user(simulation, partitioned, monkeypatch):
+    own_removal = threading.Thread(target=partitioned.remove_rules, args=["cut"])
+    list_rules = simulation.monitor.rules
+
+    def list_rules_late():
+        if own_removal.ident is None:
+            own_removal.start()
+            own_removal.join(0.2)  # in vain, if the removal has to wait
+        return list_rules()
+
+    monkeypatch.setattr(simulation.monitor, "rules", list_rules_late)
+
+    assert partitioned.find_removal_ns("cut") is None
+    own_removal.join()
+    assert simulation.monitor.lines == {}
 
 
 def test_the_links_that_a_fault_hit_are_known_only_while_all_its_rules_exist(simulation, partitioned):
