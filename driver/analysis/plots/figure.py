@@ -210,7 +210,7 @@ class _PanelDrawing:
         self._add_curve(first, find_heights(first.p50_ms), axis, _MAIN)
 
     def _add_throughput(self, scales: _Scales) -> None:
-        ticks = {value: value for value in Axis(0, 1, scales.most_per_s).list_ticks()}
+        ticks = {value: value for value in Axis(0, _PLOT_HEIGHT, scales.most_per_s).list_ticks()}
         axis = self._add_plot("calls per second", scales.most_per_s, ticks)
         first = self._first.operations
         for run in self._others:

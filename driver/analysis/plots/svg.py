@@ -16,6 +16,7 @@ RED = "#c2410c"
 """Blue and red also differ for colour-blind readers."""
 TICK = 4
 _MOST_STEPS = 6
+_LEAST_STEP_PIXELS = 18
 
 
 class Axis(NamedTuple):
@@ -35,14 +36,14 @@ class Axis(NamedTuple):
         return self.origin + self.length * min(1.0, max(0.0, value / self.most))
 
     def list_ticks(self) -> list[float]:
-        """Return a few round values."""
-        step = _choose_step(self.most)
+        """Return a few round values, with room for their numbers."""
+        step = _choose_step(self.most, min(_MOST_STEPS, abs(self.length) / _LEAST_STEP_PIXELS))
         return [number * step for number in range(math.floor(round(self.most / step, 6)) + 1)]
 
 
-def _choose_step(most: float) -> float:
-    power = 10.0 ** math.floor(math.log10(most / _MOST_STEPS))
-    return next(power * factor for factor in (1, 2, 5, 10, 20) if power * factor * _MOST_STEPS >= most)
+def _choose_step(most: float, most_steps: float = _MOST_STEPS) -> float:
+    power = 10.0 ** math.floor(math.log10(most / most_steps))
+    return next(power * factor for factor in (1, 2, 5, 10, 20) if power * factor * most_steps >= most)
 
 
 def round_up(value: float) -> float:

@@ -48,9 +48,7 @@ def _draw_legend() -> Iterator[str]:
     yield draw_text(12, 18, _TITLE, font_weight="bold")
     for x, colour, words in ((12, svg.RED, "an outage began during the fault"), (240, svg.BLUE, "only after the heal")):
         yield draw("rect", x=x, y=28, width=12, height=10, fill=colour) + draw_text(x + 17, 37, words)
-    yield draw_text(
-        385, 37, f"0: none of {OUTAGE_MS / 1000:g} s or more; ≥: a lower bound; †: an invalid run; –: not run"
-    )
+    yield draw_text(385, 37, "≥: a lower bound; †: an invalid run; –: not run")
 
 
 def _draw_bar(runs: Sequence[Measurements], axis: Axis, y: float, *, is_invalid: bool) -> Iterator[str]:
@@ -60,12 +58,13 @@ def _draw_bar(runs: Sequence[Measurements], axis: Axis, y: float, *, is_invalid:
 
     outages_s = [run.whole_outage_ms / 1000 for run in runs]
     median_s = choose_median(outages_s)
-    colour = svg.RED if any(run.outage_ms >= OUTAGE_MS for run in runs) else svg.BLUE
+    began_in_fault = any(run.outage_ms >= min(OUTAGE_MS, run.outage_after_ms) for run in runs)
+    colour = svg.RED if began_in_fault else svg.BLUE
     width = axis.place(median_s) - axis.origin
     yield draw("rect", x=axis.origin, y=y - _BAR_HEIGHT / 2, width=width, height=_BAR_HEIGHT, fill=colour)
     yield draw_line(axis.place(min(outages_s)), y, axis.place(max(outages_s)), y)
 
-    number = f"{median_s:.1f}" if median_s else "0"
+    number = f"{median_s:.1f}"
     if any(run.is_lower_bound for run in runs):
         number = f"≥{number}"
     yield draw_text(axis.place(max(outages_s)) + 4, y + 4, f"{number}†" if is_invalid else number)

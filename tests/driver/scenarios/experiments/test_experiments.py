@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from raftmon.driver.analysis.account.record import DatedElection, RaftAccount, Role, RoleChange, TermStart
+from raftmon.driver.analysis.plots.svg import Axis
 from raftmon.driver.cli import main
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -167,6 +168,11 @@ def test_the_picture_has_the_whole_outage_and_marks_the_part_that_an_older_row_h
     whole = ExperimentResult("chained", "etcd@3.4.23", 0, "valid", measured(1000.0, longest_outage_ms=3800.0))
     root = ElementTree.fromstring(draw_outages(read_csv(write_csv([*PLAYED, whole]), "x.csv")))
     assert {"3.8", "≥2.0†", "seconds"} <= {text.text for text in root.findall("{*}text")}
+
+
+def test_a_narrow_axis_has_room_for_its_numbers():
+    assert Axis(0, 84, 12).list_ticks() == [0, 5, 10]
+    assert Axis(0, 400, 12).list_ticks() == [0, 2, 4, 6, 8, 10, 12]
 
 
 def test_scenarios_of_five_nodes_are_left_out_where_only_three_vote(capsys):
