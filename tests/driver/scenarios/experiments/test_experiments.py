@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from raftmon.driver.analysis.account.record import DatedElection, RaftAccount, Role, RoleChange, TermStart
-from raftmon.driver.analysis.plots.svg import Axis
+from raftmon.driver.analysis.plots.svg import BLUE, RED
 from raftmon.driver.cli import main
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -170,9 +170,15 @@ def test_the_picture_has_the_whole_outage_and_marks_the_part_that_an_older_row_h
     assert {"3.8", "≥2.0†", "seconds"} <= {text.text for text in root.findall("{*}text")}
 
 
-def test_a_narrow_axis_has_room_for_its_numbers():
-    assert Axis(0, 84, 12).list_ticks() == [0, 5, 10]
-    assert Axis(0, 400, 12).list_ticks() == [0, 2, 4, 6, 8, 10, 12]
+@pytest.mark.parametrize(
+    ("while_cut_ms", "after_heal_ms", "colour"), [(375.0, 22.0, RED), (30.0, 375.0, BLUE), (600.0, 3000.0, RED)]
+)
+def test_the_colour_of_a_bar_says_when_its_outage_began(while_cut_ms, after_heal_ms, colour):
+    outage = measured(while_cut_ms, outage_after_ms=after_heal_ms, longest_outage_ms=max(while_cut_ms, after_heal_ms))
+
+    root = ElementTree.fromstring(draw_outages([ExperimentResult("chained", "etcd@3.4.23", 0, "valid", outage)]))
+
+    assert root.findall("{*}rect")[-1].get("fill") == colour
 
 
 def test_scenarios_of_five_nodes_are_left_out_where_only_three_vote(capsys):
