@@ -14,7 +14,7 @@ from pyroute2.netlink.exceptions import NetlinkError
 
 from raftmon.monitor.config import INJECT_MARK, MonitoredHost
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.process.commands import try_command
+from raftmon.setup.process.commands import locate_system_command, try_command
 
 _HOST = re.compile(r"(?P<name>[^=\s]+)=(?:\[(?P<bracketed>[^]]+)\]|(?P<plain>[^:]+|[^:]*:[^:]*:.*))(?::(?P<port>\d+))?")
 
@@ -287,10 +287,11 @@ def find_stale() -> list[StaleChain]:
 
 def _read_mangle_rules(command: str) -> str:
     """Return the rules of the mangle table, if it exists: listing a legacy one would create it for every packet."""
+    executable = locate_system_command(command) or command
     try:
-        legacy = "nf_tables" not in try_command([command, "--version"], "ask iptables", longest_s=_COMMAND_S).stdout
+        legacy = "nf_tables" not in try_command([executable, "--version"], "ask iptables", longest_s=_COMMAND_S).stdout
         if legacy and "mangle" not in _TABLES[command].read_text().split():
             return ""
-        return try_command([command, "-w", "-t", "mangle", "-S"], "ask iptables", longest_s=_COMMAND_S).stdout
+        return try_command([executable, "-w", "-t", "mangle", "-S"], "ask iptables", longest_s=_COMMAND_S).stdout
     except (OSError, RaftmonError):
         return ""

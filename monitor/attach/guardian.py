@@ -18,6 +18,7 @@ import orjson
 
 from raftmon.monitor.attach.chains import IptablesPlan
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.process.commands import locate_system_command
 from raftmon.setup.process.python_child import module_command
 
 _COMMAND_S = 30.0
@@ -32,6 +33,7 @@ def remove(commands: Sequence[Sequence[str]]) -> None:
         with contextlib.suppress(OSError, subprocess.TimeoutExpired):
             subprocess.run(
                 command,
+                executable=locate_system_command(command[0]),
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
@@ -103,8 +105,11 @@ def _close_stdin(child: subprocess.Popen[bytes]) -> None:
 
 
 def _run(command: Sequence[str]) -> None:
+    executable = locate_system_command(command[0])
     try:
-        result = subprocess.run(command, capture_output=True, text=True, timeout=_COMMAND_S, check=False)
+        result = subprocess.run(
+            command, executable=executable, capture_output=True, text=True, timeout=_COMMAND_S, check=False
+        )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise RaftmonError(f"cannot run {command[0]}: {error}") from error
     if result.returncode:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import shutil
 import subprocess
 import tempfile
@@ -19,6 +20,11 @@ FULL_BYTES = 1 << 20
 """A disk with less than this free is full."""
 SAY_S = 15.0
 """Seconds between two progress messages of a long step."""
+
+
+def locate_system_command(name: str) -> str | None:
+    """Return the path of a command such as iptables. The PATH of an unprivileged user may lack its folder."""
+    return shutil.which(name, path=os.pathsep.join([os.environ.get("PATH", ""), "/usr/sbin", "/sbin"]))
 
 
 def step(
