@@ -79,7 +79,7 @@ class Run:
         self.folder = folder or cluster.folder
         self.progress = progress or Progress()
         self.log = open_event_log(self.folder.events, "driver")
-        self.injector = FaultInjector(cluster, are_nested=True)
+        self.injector = FaultInjector(cluster)
         self.facts = RunFacts(faults=self.injector.records)
         self.load: LoadSpec | None = None
         self.response_s = _RESPONSE_S

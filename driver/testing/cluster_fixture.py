@@ -98,7 +98,8 @@ class TestCluster:
 
     Wherever a method takes a node, it also takes a role: ``leader``, ``follower``, ``followers``, or a random choice
     (``one``, ``minority``, ``majority``, ``all-but-one``), or ``all``. Any other name raises InputError.
-    ``kill``, ``stop``, ``pause``, ``cut`` and ``isolate`` act at once. In a ``with``, they are undone at its end.
+    ``kill``, ``stop``, ``pause``, ``cut`` and ``isolate`` act at once. In a ``with``, they are undone at its end,
+    unless another fault still keeps the node dead or paused. ``start`` and ``resume`` end all such faults of a node.
     """
 
     __test__ = False  # so that pytest does not collect it as a test class
@@ -390,7 +391,12 @@ class TestCluster:
                 self._clients.pop(key).close()
 
         def start_again() -> None:
-            self.start(host for host in running if not self._is_running(host))
+            down = [host for host in running if not self._is_running(host)]
+            for host in self._resolve_former_victims(call, [down], self._down_as):
+                if host in self.client_hosts:
+                    self.start(host)
+                else:
+                    self._injector.revive(host)
 
         return ActiveFault(Effect(f"{verb} {', '.join(hosts)}", tuple(hosts)), start_again)
 
@@ -532,18 +538,23 @@ class TestCluster:
     def pause(self, *nodes: Names) -> ActiveFault:
         """Stop nodes, or the programs on client hosts, with SIGSTOP until ``resume``."""
         hosts = self._resolve_victims("cluster.pause", nodes, self._paused_as)
-        newly_paused = [host for host in hosts if not self.inner.stopped(host)]
+        newly_paused = [host for host in hosts if not self.inner.holds.is_paused_by_step(host)]
         for host in hosts:
             self._injector.begin("pause", host)
         if hosts and not any(self._is_running(host) or self.inner.stopped(host) for host in hosts):
             self._report_unmet(f"cluster.pause had no effect, because nothing was running on {', '.join(hosts)}")
-        return ActiveFault(Effect(f"paused {', '.join(hosts)}", tuple(hosts)), lambda: self.resume(newly_paused))
+
+        def release() -> None:
+            for host in self._resolve_former_victims("cluster.pause", [newly_paused], self._paused_as):
+                self._injector.heal("pause", host)
+
+        return ActiveFault(Effect(f"paused {', '.join(hosts)}", tuple(hosts)), release)
 
     def resume(self, *nodes: Names) -> None:
         """Continue nodes or client hosts with SIGCONT. A role means the nodes that were paused in that role."""
         for host in self._resolve_former_victims("cluster.resume", nodes, self._paused_as):
-            if self._injector.heal("pause", host) is None:
-                self.inner.resume(host)  # a rule may have paused it
+            if self._injector.heal("pause", host) is None or host in self.inner.holds.paused:
+                self.inner.resume(host)  # a fault or a rule has paused it
 
     def cut(self, left: Names, right: Names, how: str = "drop") -> ActiveFault:
         """Cut every link between two sides until ``heal``. Here, ``follower`` means all followers."""

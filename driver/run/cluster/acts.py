@@ -32,6 +32,11 @@ def acting_for(fault_id: str) -> Iterator[None]:
         _fault_id.reset(token)
 
 
+def is_acting_for_fault() -> bool:
+    """Whether this thread acts for a fault or a step."""
+    return bool(_fault_id.get())
+
+
 def get_fault_id() -> str:
     """Return the id of the fault for which this thread acts. Outside of any fault, an act gets an id of its own."""
     return _fault_id.get() or make_fault_id()

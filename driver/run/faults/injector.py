@@ -18,8 +18,9 @@ from random import Random
 from typing import Any, cast
 
 from raftmon.driver.run.cluster.acts import acting_for, make_fault_id
+from raftmon.driver.run.cluster.holds import Holder
 from raftmon.driver.run.faults.base import Effect, Fault, Receipt, Target, receipt_of, started
-from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
+from raftmon.driver.run.faults.holding_target import HoldingTarget
 from raftmon.driver.run.faults.links import Intermittent
 from raftmon.driver.run.faults.registry import STEP_FAULTS
 from raftmon.driver.storage.fault_record import FaultOwner, FaultRecord, ReceiptRow
@@ -31,16 +32,16 @@ class FaultInjector:
     """Injects faults into one cluster. Several threads may use it, each for its own faults.
 
     ``records`` has the faults that have taken effect, without the steps. ``on_change`` gets the sentence of each event.
-    Faults that ``are_nested`` share a thread.
+    Faults that ``have_threads`` can wait for each other.
     """
 
     def __init__(
-        self, cluster: Target, on_change: Callable[[str], None] = lambda _text: None, *, are_nested: bool = False
+        self, cluster: Target, on_change: Callable[[str], None] = lambda _text: None, *, have_threads: bool = False
     ) -> None:
         self.cluster = cluster
         self.log = cluster.log
         self.records: list[FaultRecord] = []
-        self.holds = NodeHolds(are_nested=are_nested)
+        self.have_threads = have_threads
         self._on_change = on_change
         self._random = Random(0)
         self._lasting_steps: dict[tuple[str, str], Injection] = {}
@@ -75,6 +76,12 @@ class FaultInjector:
         step.heal()
         return receipt
 
+    def revive(self, node: str) -> None:
+        """Start a node that a step has ended, unless a fault keeps it dead. A pause that is in force goes on."""
+        holder = Holder(make_fault_id(), is_step=True)
+        with acting_for(holder.fault_id):
+            HoldingTarget(self.cluster, holder).start(node)
+
     def _start_step(self, word: str, subject: str, options: dict[str, Any]) -> Injection:
         fault = STEP_FAULTS[word](word, subject, **options)
         step = self.prepare(fault, FaultRecord(f"{word} {subject}", owner=FaultOwner.STEP))
@@ -94,8 +101,8 @@ class FaultInjector:
 class Injection:
     """One fault, from its start to its heal. ``effect`` is None until its start has returned.
 
-    A step has no end of its own: a later step, or the test, starts its node again. So a step holds no node, and its
-    signal or its rule is its only event.
+    A step has no end of its own: a later step, or the test, starts its node again. So its signal or its rule is its
+    only event, and its hold on a node outlasts its heal.
     """
 
     def __init__(self, injector: FaultInjector, fault: Fault, record: FaultRecord) -> None:
@@ -106,9 +113,9 @@ class Injection:
         record.id = record.id or make_fault_id()
         self._injector = injector
         self._is_step = record.owner is FaultOwner.STEP
-        named = cast(Target, _NamingTarget(injector.cluster, record.id))
-        self._holder = HoldingTarget(named, injector.holds)
-        self._target = named if self._is_step else cast(Target, self._holder)
+        self._holder = Holder(record.id, is_step=self._is_step, has_thread=injector.have_threads)
+        holding = cast(Target, HoldingTarget(injector.cluster, self._holder))
+        self._target = cast(Target, _NamingTarget(holding, record.id))
 
     def start(self, random: Random, watch: Callable[[Target], Target] = lambda target: target) -> Effect:
         """Start the fault, and return its effect. Raises what the fault raises, and must be healed even then.
@@ -156,7 +163,8 @@ class Injection:
             early_end_ns = self.find_early_end_ns()
             self.fault.stop(self._target)
         finally:
-            self._holder.release_nodes()
+            if not self._is_step:
+                self._injector.cluster.holds.forget(self._holder)
             if isinstance(self.fault, Intermittent):
                 record.in_force = tuple(self.fault.periods)
         if self.effect is None:

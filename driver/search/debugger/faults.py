@@ -71,7 +71,7 @@ class SessionFaults(FaultWorkers):
         self, target: Target, planned: Sequence[PlannedFault], seed: str, leader: Callable[[], str | None]
     ) -> None:
         self._announcements: list[str] = []
-        super().__init__(target, planned, seed, self._announcements.append, are_nested=True)
+        super().__init__(target, planned, seed, self._announcements.append, have_threads=False)
         self._get_leader = leader
         self._waiting: list[PlannedFault] = []  # not begun yet
         self._running: list[_RunningFault] = []

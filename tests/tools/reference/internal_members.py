@@ -18,7 +18,7 @@ INTERNAL_MEMBERS = {
         is_undisturbed read_counters has_left list_reported_roles start_limit_s
         find_busiest_group hides_leader has_read_message has_shown_leader
         find_leader arm armed find_hit_links message_reach silence_hosts start_once_with program application_hosts
-        record_call
+        record_call release_holds
     """,
     # raftmon.rules
     "Action": "stage terminal parsable mechanism once",

@@ -18,7 +18,8 @@ import psutil
 import pytest
 
 from raftmon.adapters.base import NodeCommand
-from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
+from raftmon.driver.run.cluster.holds import Holder
+from raftmon.driver.run.faults.holding_target import HoldingTarget
 from raftmon.driver.run.faults.nodes import KillFault, PauseFault
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
@@ -101,7 +102,7 @@ class Game:
             self._inject(PauseFault("pause", node))
 
     def _inject(self, fault):
-        target = HoldingTarget(self.cluster, NodeHolds())
+        target = HoldingTarget(self.cluster, Holder("f1"))
         fault.start(target, Random(0))
         fault.stop(target)
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from raftmon.driver.run.cluster.holds import NodeHolds
 from raftmon.driver.run.cluster.leadership import WIRE, LeaderSeen
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.message_rules.reach import Reach
@@ -169,6 +170,7 @@ class FakeTarget:
         self.still: set[str] = set()
         self.programs: dict[str, str] = {}
         self.monitor = None
+        self.holds = NodeHolds()
         self.unstarted_members: dict[str, set[str]] = {}
         self.member_roles: dict[str, str] = {}
 

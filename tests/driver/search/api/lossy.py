@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from raftmon.adapters.capabilities import Leadership
+from raftmon.driver.run.cluster.holds import NodeHolds
 from raftmon.driver.search.api.executor import ProgramResult, ProgramRun
 from raftmon.driver.search.api.faults import Nodes
 from raftmon.driver.search.api.findings import Failure, FindingKind
@@ -35,6 +36,7 @@ class LossyCluster:
             leadership=lambda host, _timeout_s: Leadership(host.name == "n1", 1), ready=lambda *_: True
         )
         self.monitor = None
+        self.holds = NodeHolds()
         self.log = MemoryLog()
         self.network = SimpleNamespace(cut=lambda _links: None, join=lambda _links: None)
         self.stores: dict[str, dict[str, dict[str, str]]] = {name: {} for name in self.topology.node_names()}
