@@ -184,8 +184,11 @@ def copy_database(source: sqlite3.Connection, target: Path, own_keys: Collection
     with contextlib.closing(sqlite3.connect("", isolation_level=None)) as scratch:
         source.backup(scratch)
         scratch.create_function("is_harmless", 2, is_harmless)
+        # Since format 5, ``entries`` is a view, and each entry's contents are in one table.
+        is_view = scratch.execute("SELECT 1 FROM sqlite_master WHERE name = 'entries' AND type = 'view'").fetchone()
+        table = "distinct_entries" if is_view else "entries"
         scratch.execute(
-            "UPDATE entries SET key = iif(key != '', ?, key), value = NULL, detail = NULL "
+            f"UPDATE {table} SET key = iif(key != '', ?, key), value = NULL, detail = NULL "
             "WHERE NOT is_harmless(operation, key)",
             (_LEFT_OUT,),
         )

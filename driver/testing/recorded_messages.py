@@ -4,25 +4,25 @@ from __future__ import annotations
 
 import sqlite3
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from operator import attrgetter
 from pathlib import Path
+from typing import Any
 
+from raftmon.driver.analysis.messages.reader import MessageReader
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.outcomes import NotSetUp
-from raftmon.monitor.raft.database.query import (
-    Filter,
-    first_time,
-    merge_by_time,
-    select_forged,
-    select_messages,
-)
-from raftmon.monitor.raft.database.reading import parse_head
+from raftmon.monitor.raft.database.query import Filter, first_time, parse_head, select_forged, select_messages
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import MessageHead, kinds_asked
 from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.setup.errors import suggestion
 
+_VERSION = "m.id, m.source, m.target, m.grp, m.verdict, m.arrival, m.late_ns, m.copies_ns"
+"""The id of a message, and the columns that show whether the recorder has updated it."""
+_COPIED = ("id", "time_ns", "kind", "term", "log_term", "index", "commit", "reject", "group", "size")
 _CATCH_UP_S = 30.0
 _FLUSH_S = 0.06
 """The recorder reports messages as decoded before it commits them. It has committed those that are this much older."""
@@ -30,7 +30,8 @@ _FLUSH_S = 0.06
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """A message that a node sent, with the fields of ``raftmon messages``.
+    """A message that a node sent. It also has every other field of ``raftmon messages --json`` as an attribute, such as
+    ``reject_hint``, ``operations``, ``late_ms`` and ``rule``. ``fields`` is that object.
 
     ``index`` and ``log_term`` name the entry that precedes an append's entries, or the last entry of a candidate.
     ``last_index`` is the last entry of an append, or 0. ``delivered`` is false if a rule dropped or held the message.
@@ -53,6 +54,13 @@ class Message:
     group: str
     head: MessageHead = field(repr=False, compare=False)
     size: int = 0
+    fields: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
+
+    def __getattr__(self, name: str) -> Any:
+        fields = object.__getattribute__(self, "fields")  # a copy that is being made has none yet
+        if name not in fields:
+            raise AttributeError(f"a message has no field {name!r}; {suggestion(name, fields)}see its `fields`")
+        return fields[name]
 
     @property
     def entries(self) -> int:
@@ -88,51 +96,68 @@ class Message:
         return ", ".join(parts)
 
 
+class LiveMessages:
+    """Selects messages of a running cluster with the query of ``raftmon messages``. Each is parsed only once."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._recording = Recording.open(folder)
+        self.database = self._recording.messages
+        self._reader = MessageReader(self._recording)
+        self._names = RecordedNames(self._recording, print)
+        self._parsed: dict[sqlite3.Row, Message] = {}  # by ``_VERSION``
+
+    def select(self, wanted: Filter) -> list[Message]:
+        """Return the selected messages, also forged ones, oldest first. Raises InputError for an invalid filter."""
+        if wanted.where is not None:
+            parse_where(wanted.where, check_name=self._names.check)
+        zero_ns = self._update_zero()
+
+        versions = list(select_messages(self.database, wanted, zero_ns, _VERSION))
+        if unparsed := {version[0]: version for version in versions if version not in self._parsed}:
+            for row in select_messages(self.database, Filter(ids=tuple(unparsed)), zero_ns):
+                self._parsed[unparsed[row["id"]]] = self._parse(row)
+
+        forged = map(self._parse, select_forged(self.database, wanted, zero_ns))
+        return sorted([*map(self._parsed.__getitem__, versions), *forged], key=attrgetter("time_ns"))
+
+    def _update_zero(self) -> int:
+        """Return second 0. It moves once, when the clients' first operation is recorded."""
+        history = self._recording.folder.history
+        if self._recording.began_ns is None and history.exists() and history.stat().st_size:
+            self._recording = Recording.open(self._folder)
+            self._reader.zero_ns = self._recording.zero_ns
+            self._parsed.clear()
+        return self._reader.zero_ns
+
+    def _parse(self, row: sqlite3.Row) -> Message:
+        fields = self._reader.read(row)
+        head = parse_head(row)
+        head.keys = [(operation["key"] or "").encode() for operation in fields["operations"]]
+        head.operations = [operation["op"] for operation in fields["operations"]]
+        return Message(
+            **{name: fields[name] for name in _COPIED},
+            source=fields["from"],
+            target=fields["to"],
+            last_index=fields["last_index"] or 0,
+            snapshot_index=fields["snapshot_index"] or 0,
+            delivered=fields["delivered"] is not False,
+            head=head,
+            fields=fields,
+        )
+
+
 def select_by_filter(folder: Path, where: str | None, kinds: Sequence[str]) -> list[Message]:
     """Return what ``raftmon messages --where --kind`` lists of a running cluster. Raises InputError and NotSetUp."""
     if not await_recorder(folder):
         raise NotSetUp("the recorder is too far behind")
-    recording = Recording.open(folder)
-    database = recording.messages
-    if not first_time(database):
+    messages = LiveMessages(folder)
+    if not first_time(messages.database):
         raise NotSetUp("no message was decoded: the nodes use TLS, or need a codec")
-    if where is not None:
-        parse_where(where, check_name=RecordedNames(recording, print).check)
-    wanted = Filter(where, kinds_asked(kinds))
-    sent = select_messages(database, wanted, zero_ns=recording.zero_ns)
-    return [parse_row(database, row) for row in merge_by_time(sent, select_forged(database, wanted, recording.zero_ns))]
+    return messages.select(Filter(where, kinds_asked(kinds)))
 
 
 def await_recorder(folder: Path) -> bool:
     """Wait until all messages that were sent so far are recorded. Return False if the recorder is too slow."""
     time.sleep(_FLUSH_S)
     return caught_up(folder, _CATCH_UP_S)
-
-
-def parse_row(database: sqlite3.Connection, row: sqlite3.Row) -> Message:
-    """Return the message in a row of the table ``messages``."""
-    head = parse_head(row, "recorded")
-    if row["entries"]:
-        entries = database.execute("SELECT key, operation FROM entries WHERE message = ?", (row["id"],))
-        for key, operation in entries:
-            head.keys.append((key or "").encode())
-            head.operations.append(operation)
-
-    return Message(
-        id=row["id"],
-        time_ns=row["time_ns"],
-        kind=row["kind"],
-        source=row["source"],
-        target=row["target"],
-        term=row["term"],
-        log_term=row["log_term"],
-        index=row["log_index"],
-        commit=row["commit_index"],
-        last_index=row["last_index"] or 0,
-        snapshot_index=row["snapshot_index"] or 0,
-        reject=bool(row["reject"]),
-        delivered=row["delivered"] != 0,
-        group=row["grp"],
-        head=head,
-        size=row["size"],
-    )

@@ -28,8 +28,8 @@ from raftmon.setup.errors import RaftmonError
 
 _FIRST_SENT = """
     SELECT operation, key, value, value_size, detail, min(time_ns)
-    FROM entries JOIN messages ON messages.id = message
-    WHERE key != '' GROUP BY grp, entries.log_index, entries.term, part, operation, key
+    FROM distinct_entries e JOIN messages ON messages.id = message
+    WHERE key != '' GROUP BY grp, e.log_index, e.term, part, operation, key
 """
 
 

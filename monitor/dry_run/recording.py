@@ -23,9 +23,9 @@ from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.contents import list_message_nodes, read_wall_offset_ns
 from raftmon.monitor.raft.database.location import MESSAGES_FILE, locate_messages
-from raftmon.monitor.raft.database.query import Filter, first_time, select_messages
-from raftmon.monitor.raft.database.reading import open_messages, parse_head
-from raftmon.monitor.raft.filters.fields import CONTEXT_BYTES
+from raftmon.monitor.raft.database.query import Filter, first_time, parse_head, select_messages
+from raftmon.monitor.raft.database.reading import open_messages
+from raftmon.monitor.raft.fields import CONTEXT_BYTES
 from raftmon.monitor.splice.segments import parse
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import MTU, Link
@@ -139,15 +139,7 @@ class RecordedTraffic:
 
     def _read_message(self, row: sqlite3.Row, entries: RecordedEntries) -> Iterator[MessageSample]:
         """Yield a row of the table ``messages`` as a sample, unless its sender or receiver is unknown."""
-        head = parse_head(
-            row,
-            row["channel"],
-            reject_hint=row["reject_hint"],
-            snapshot_index=row["snapshot_index"],
-            first_index=row["first_index"],
-            last_index=row["last_index"],
-            system=row["system"],
-        )
+        head = parse_head(row)
         if head.entries:
             add_operations(head, entries.read_operations(row))
         if head.operations == ["read_id"]:  # a live rule sees the id of a read as its context, too

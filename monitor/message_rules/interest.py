@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS, expand_values
+from raftmon.monitor.raft.fields import MESSAGE_FIELDS, expand_values
 from raftmon.monitor.raft.message import ALL_KINDS, MessageHead
 from raftmon.monitor.rules.actions.kinds import Forge, MessageCall, RewriteMessage
 from raftmon.monitor.rules.conditions import AllOf, AnyOf, Match, Not

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftmon.monitor.fidelity import Histogram, StarvedPeriods
-from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS
+from raftmon.monitor.raft.fields import MESSAGE_FIELDS
 from raftmon.monitor.rules.conditions import PayloadMatches, leaves
 from raftmon.monitor.rules.conditions.messages import fields_read
 from raftmon.monitor.rules.engine import RuleEngine

@@ -225,6 +225,11 @@ class GroupFinder:
         for clue in self._chosen:
             inferences.note(GROUPS, f"by {clue}")
 
+    @property
+    def has_early_messages(self) -> bool:
+        """Whether some message so far may still get another group."""
+        return bool(self._early)
+
     def name(self, clues: Clues) -> str:
         """Return the group of a message with these clues, as far as it is known."""
         return "/".join(_read_clue(clue, clues) for clue in self._chosen) or clues.get(OWN_FIELD, "")

@@ -208,6 +208,11 @@ class Treatment:
         """The effect that matters most, or None if nothing was done."""
         return min(self._effects, key=_RANK.__getitem__, default=None)
 
+    @functools.cached_property
+    def rules(self) -> str:
+        """The names of the rules that acted, joined by ``+``, which no name contains."""
+        return "+".join(dict.fromkeys(name for step in self.steps if step.rule for name in step.rule.split("+")))
+
     @property
     def delay_ms(self) -> float:
         """For how long packet rules and the topology delayed the packet after it was recorded."""

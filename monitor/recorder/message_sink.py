@@ -181,6 +181,8 @@ class MessageRecord:
 
         for message, treatment, delivered in stored.values():
             self._check(message, treatment, delivered)
+        if self._groups.has_early_messages:
+            self.store.forget_entries()
         if not self._groups.may_rename:
             self._early.clear()
 
@@ -261,7 +263,7 @@ class MessageRecord:
         if decoder.now_ns >= self._counters_due_ns or decoder.taps.inferences.revision != self._inferences_stored:
             self._inferences_stored = decoder.taps.inferences.revision
             self._counters_due_ns = decoder.now_ns + _COUNTERS_EVERY_NS
-            self.store.set_meta({"counters": self._counters(), **decoder.taps.inferences.to_meta()})
+            self.store.set_meta({"counters": self.decoder.counters(), **decoder.taps.inferences.to_meta()})
         self._withdraw_doubted()
         self.fates.flush()
         self.store.flush()
@@ -299,7 +301,7 @@ class MessageRecord:
         result = self.summary()
         self.store.set_meta(
             {
-                "counters": self._counters(),
+                "counters": self.decoder.counters(),
                 "invariants": result["invariants"],
                 "conformance": result["conformance"],
                 "finished": True,
@@ -335,12 +337,9 @@ class MessageRecord:
         conformance.violations += violations
         self._store_violations(violations)
 
-    def _counters(self) -> dict[str, Any]:
-        return {**self.decoder.counters(), "entries_left_out": self.store.entries_left_out}
-
     def summary(self) -> dict[str, Any]:
         """Return the decoder's counters, and the results of all checks (``MessageChecks.summary``)."""
-        return {**self._counters(), **self.checks.summary(), **self.decoder.taps.inferences.to_meta()}
+        return {**self.decoder.counters(), **self.checks.summary(), **self.decoder.taps.inferences.to_meta()}
 
 
 class MessageSink:

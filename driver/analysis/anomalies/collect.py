@@ -327,7 +327,8 @@ class RecordedGroup(NamedTuple):
     def list_values(self, key: object) -> frozenset[bytes]:
         """Return the values that decoded entries write to a key."""
         rows = self.wire.execute(
-            "SELECT DISTINCT value FROM entries WHERE key = ? AND length(value)", (spell_as_recorded(str(key)),)
+            "SELECT DISTINCT value FROM distinct_entries WHERE key = ? AND length(value)",
+            (spell_as_recorded(str(key)),),
         )
         return frozenset(_value_bytes(row).strip(b'"') for row in rows)
 
@@ -459,13 +460,14 @@ class RecordedGroup(NamedTuple):
 
 def find_logged_names(wire: sqlite3.Connection, key: str) -> list[str]:
     """Return the key if the log has it. Else return those that end with it after a separator, as ``/app/k1``."""
-    if wire.execute("SELECT 1 FROM entries WHERE key = ? LIMIT 1", (key,)).fetchone():
+    if wire.execute("SELECT 1 FROM distinct_entries WHERE key = ? LIMIT 1", (key,)).fetchone():
         return [key]
     if not key:
         return []
 
     names = []
-    for (name,) in wire.execute("SELECT DISTINCT key FROM entries WHERE substr(key, -length(?1)) = ?1", (key,)):
+    query = "SELECT DISTINCT key FROM distinct_entries WHERE substr(key, -length(?1)) = ?1"
+    for (name,) in wire.execute(query, (key,)):
         prefix = str(name)[: -len(key)]
         if not prefix[-1:].isalnum():
             names.append(str(name))
@@ -474,7 +476,9 @@ def find_logged_names(wire: sqlite3.Connection, key: str) -> list[str]:
 
 def may_have_value(wire: sqlite3.Connection, value: Any) -> bool:
     """Whether ``select_with_value`` could find a value in any entry. That is much faster to know than in which."""
-    query = "SELECT 1 FROM entries WHERE instr(CAST(coalesce(value, '') AS BLOB), ?) OR substr(value, 1, 1) = x'80'"
+    query = """
+        SELECT 1 FROM distinct_entries WHERE instr(CAST(coalesce(value, '') AS BLOB), ?) OR substr(value, 1, 1) = x'80'
+    """
     return wire.execute(query, (_as_logged(value),)).fetchone() is not None
 
 

@@ -8,13 +8,16 @@ from typing import Any
 
 from raftmon.driver.analysis.messages.snapshots import format_snapshot
 from raftmon.monitor.raft.entry_detail import parse_detail
+from raftmon.monitor.raft.fields import LISTED_FIELDS
 from raftmon.monitor.raft.treatment import Fate
 
-CSV_COLUMNS = (
+_FIRST_CSV_COLUMNS = (
     "id", "at_s", "kind", "from", "to", "term", "log_term", "index", "commit", "entries", "operations", "reject",
     "reject_hint", "context", "group", "channel", "first_packet", "last_packet", "size", "verdict", "delivered",
     "arrival", "late_ms", "description", "action",
 )  # fmt: skip
+CSV_COLUMNS = tuple(dict.fromkeys((*_FIRST_CSV_COLUMNS, *LISTED_FIELDS)))
+"""A new field comes last, so that no column moves."""
 _SHOWN_OPERATIONS = 3
 _SHOWN_VALUE = 32
 _ESCAPES = str.maketrans({"\n": r"\n", "\r": r"\r", "\t": r"\t"})
@@ -128,7 +131,6 @@ def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
 def format_row(message: dict[str, Any]) -> list[Any]:
     """Return a message's values for ``CSV_COLUMNS``."""
     operations = ";".join(f"{item['op']} {item['key'] or ''}".strip() for item in message["operations"])
-    first, last = message["packets"]
-    flat = message | {"operations": operations, "first_packet": first, "last_packet": last}
+    flat = message | {"operations": operations}
     flat["description"] = format_detail(message, complete=True)
     return [flat[column] for column in CSV_COLUMNS]

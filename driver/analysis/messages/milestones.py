@@ -153,7 +153,7 @@ def _find_ended_leases(connection: sqlite3.Connection) -> Iterator[Milestone]:
 
     time_to_live: dict[str, str] = {}
     keys: dict[str, set[str]] = defaultdict(set)
-    query = "SELECT DISTINCT operation, key, detail FROM entries WHERE log_index > 0 AND detail LIKE '%lease %'"
+    query = "SELECT DISTINCT operation, key, detail FROM distinct_entries WHERE log_index AND detail LIKE '%lease %'"
     for operation, key, detail in connection.execute(query):
         parsed = parse_detail(detail)
         lease = parsed.lease  # such as "lease 7b", which is also the detail of its revocation
@@ -181,7 +181,7 @@ def find_leases(connection: sqlite3.Connection) -> list[LeaseSpan]:
         revoked_ns.setdefault(entry["detail"], entry["time_ns"])
 
     query = """
-        SELECT MIN(m.time_ns), e.operation, e.key, e.detail FROM entries e JOIN messages m ON m.id = e.message
+        SELECT MIN(m.time_ns), e.operation, e.key, e.detail FROM distinct_entries e JOIN messages m ON m.id = message
         WHERE e.log_index > 0 AND e.detail LIKE '%lease %' GROUP BY 2, 3, 4 ORDER BY 1
     """
     time_to_live: dict[str, str] = {}

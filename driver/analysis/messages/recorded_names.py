@@ -25,6 +25,7 @@ _READERS: dict[str, Callable[[sqlite3.Connection], list[str]]] = {
     "channel": lambda wire: select_values(wire, "SELECT DISTINCT name FROM channels"),
     "system": list_systems,
     "group": lambda wire: select_values(wire, "SELECT DISTINCT grp FROM messages"),
+    "rule": lambda wire: "+".join(select_values(wire, "SELECT DISTINCT rules FROM messages")).split("+"),
     "verdict": lambda wire: select_values(wire, "SELECT DISTINCT verdict FROM messages"),
 }
 _LISTED_VALUES = 20

@@ -23,7 +23,7 @@ _SHOWN_ATTEMPTS = 3
 """Appends per follower that are listed besides the first to arrive. A leader may repeat one thousands of times."""
 _PROPOSALS = """
     SELECT DISTINCT proposed.message FROM entries logged
-    JOIN entries proposed ON proposed.log_index = 0 AND proposed.request_id = logged.request_id
+    JOIN distinct_entries proposed ON proposed.log_index = 0 AND proposed.request_id = logged.request_id
     JOIN messages m ON m.id = proposed.message AND m.kind = 'MsgProp'
     WHERE logged.message = ?1 AND logged.position = ?2 AND proposed.message <= ?1 ORDER BY 1
 """

@@ -26,7 +26,7 @@ from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import count_messages, read_member_names
-from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS, Filter, merge_by_time, select_forged
+from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS, MESSAGE_TABLES, Filter, merge_by_time, select_forged
 from raftmon.monitor.raft.database.store import text_of
 from raftmon.monitor.raft.database.where import SqlCondition, parse_where
 from raftmon.monitor.raft.message import STEADY_KINDS
@@ -36,13 +36,24 @@ from raftmon.setup.process.limits import uncollected
 MAX_MESSAGES = 600_000  # browsers limit the height of a list
 MAX_LIVE_MESSAGES = 20_000
 _BLOCK_ROWS = 10_000
-_MESSAGES = "messages m LEFT JOIN channels c ON c.id = m.channel"
-_RISING = frozenset({"id", "microseconds", "first_packet", "last_packet", "message"})
+_LISTED_RUNS = "FROM entry_runs WHERE message IN (SELECT id FROM listed)"
+_LISTED_ENTRIES = f"""
+    WITH RECURSIVE carried (entry, last_entry) AS (
+        SELECT first_entry, MAX(last_entry) {_LISTED_RUNS} GROUP BY 1
+        UNION ALL SELECT entry + 1, last_entry FROM carried WHERE entry < last_entry
+    )
+    SELECT entry, log_index, term, operation, key, value, detail FROM distinct_entries
+    WHERE entry IN (SELECT entry FROM carried) ORDER BY entry, part
+"""
+_RISING = frozenset(
+    {"id", "microseconds", "first_packet", "last_packet", "message", "entry", "first_entry", "last_entry"}
+)
 
 
 class MessageList(TypedDict):
     """The packed tables. They hold ``listed`` of the ``count`` messages that match the filter ``where``.
 
+    ``entries`` has each entry once, and ``runs`` says which of them each message carries, as in the database.
     If the list ``is_excerpt`` of a live run, more messages may match. Counting them would take ever longer.
     """
 
@@ -51,6 +62,7 @@ class MessageList(TypedDict):
     where: str
     messages: list[str]
     entries: list[str]
+    runs: list[str]
     is_excerpt: bool
 
 
@@ -77,7 +89,7 @@ def pack_messages(
     """
     path = recording.database
     if not path.is_file():
-        return MessageList(count=0, listed=0, where=where, messages=[], entries=[], is_excerpt=False)
+        return MessageList(count=0, listed=0, where=where, messages=[], entries=[], runs=[], is_excerpt=False)
 
     try:
         with DamageGuard("the list of messages"), closing(recording.open_messages()) as record, uncollected():
@@ -98,6 +110,7 @@ def pack_messages(
                 where=where,
                 messages=list(_pack_message_blocks(record, forged, zero_ns)),
                 entries=list(_pack_entry_blocks(record)),
+                runs=list(_pack_run_blocks(record)),
                 is_excerpt=live and count == MAX_LIVE_MESSAGES,
             )
     except sqlite3.Error as error:
@@ -107,7 +120,7 @@ def pack_messages(
 
 def _list_matching(record: sqlite3.Connection, condition: SqlCondition, clauses: str = "") -> int:
     """Put the ids of the matches into the table ``listed``, and count them. ``clauses`` is SQL that narrows them."""
-    query = f"INSERT INTO listed SELECT m.id FROM {_MESSAGES} WHERE ({condition.sql}) {clauses}"
+    query = f"INSERT INTO listed SELECT m.id FROM {MESSAGE_TABLES} WHERE ({condition.sql}) {clauses}"
     return record.execute(query, condition.parameters).rowcount
 
 
@@ -157,7 +170,7 @@ def _keep_excerpts(record: sqlite3.Connection, moments_ns: Sequence[int]) -> Non
 
 def _pack_message_blocks(record: sqlite3.Connection, forged: Sequence[sqlite3.Row], zero_ns: int) -> Iterator[str]:
     cursor = record.execute(
-        f"SELECT {MESSAGE_COLUMNS} FROM {_MESSAGES} WHERE m.id IN (SELECT id FROM listed) ORDER BY m.id"
+        f"SELECT {MESSAGE_COLUMNS} FROM {MESSAGE_TABLES} WHERE m.id IN (SELECT id FROM listed) ORDER BY m.id"
     )
     names = [name for name, *_ in cursor.description]
     merged = merge_by_time(cursor, forged)
@@ -189,21 +202,26 @@ def _pack_entry_blocks(record: sqlite3.Connection) -> Iterator[str]:
     """Yield a row for each operation in the entries of the listed messages."""
     members = read_member_names(record)
 
-    @lru_cache(maxsize=_BLOCK_ROWS)  # every follower gets the same entries
+    @lru_cache(maxsize=_BLOCK_ROWS)  # an older database has several copies of an entry
     def describe(operation: str, key: str | None, value: bytes | None, detail: str | None) -> str:
         text = text_of(value) if key is not None and value else None
         member = key and members.get(key, key)
         return format_operation({"op": operation, "key": key, "value": text, "detail": detail, "member": member})
 
-    cursor = record.execute(
-        "SELECT message, log_index, term, operation, key, value, detail FROM entries "
-        "WHERE message IN (SELECT id FROM listed) ORDER BY message, position, part"
-    )
+    cursor = record.execute(_LISTED_ENTRIES)
     cursor.row_factory = None
     while rows := cursor.fetchmany(_BLOCK_ROWS):
-        messages, indexes, terms, operations, keys, values, details = zip(*rows, strict=True)
+        numbers, indexes, terms, operations, keys, values, details = zip(*rows, strict=True)
         texts = list(map(describe, operations, keys, values, details))
-        yield _pack_block({"message": messages, "index": indexes, "term": terms, "key": keys, "text": texts}, len(rows))
+        yield _pack_block({"entry": numbers, "index": indexes, "term": terms, "key": keys, "text": texts}, len(rows))
+
+
+def _pack_run_blocks(record: sqlite3.Connection) -> Iterator[str]:
+    cursor = record.execute(f"SELECT message, first_entry, last_entry {_LISTED_RUNS} ORDER BY message, position")
+    cursor.row_factory = None
+    while rows := cursor.fetchmany(_BLOCK_ROWS):
+        columns = zip(("message", "first_entry", "last_entry"), zip(*rows, strict=True), strict=True)
+        yield _pack_block(dict(columns), len(rows))
 
 
 def _pack_block(columns: Mapping[str, Sequence[Any]], length: int) -> str:

@@ -15,7 +15,7 @@ from raftmon.monitor.raft.database.contents import SENT_BY_LEADER, list_message_
 
 _NAMED_AND_UNREAD = """
     WITH sent AS (
-        SELECT entries.log_index, operation, time_ns FROM entries JOIN messages ON messages.id = message
+        SELECT e.log_index, operation, time_ns FROM distinct_entries e JOIN messages ON messages.id = message
         WHERE grp = :group
     ), named AS (
         SELECT log_index, time_ns FROM messages WHERE kind = 'MsgApp' AND grp = :group

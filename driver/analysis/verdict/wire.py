@@ -52,7 +52,7 @@ CLIENTS_CAPTURE = "clients.pcapng"
 _COMPARED_WORKLOADS = ("register", "uniform", "reads")
 _MISSED = ("unparsed_bytes", "hole_bytes", "lost_at_join")
 _KEY_IN_SEVERAL_LOGS = """
-    SELECT key FROM entries JOIN messages ON messages.id = message
+    SELECT key FROM distinct_entries JOIN messages ON messages.id = message
     WHERE key != '' AND operation != 'conf_change' GROUP BY key HAVING count(DISTINCT grp) > 1
 """
 
@@ -154,8 +154,8 @@ def committed_puts(
 
     groups = list_replicating_groups(connection)
     first_sent = """
-        SELECT entries.log_index, entries.term, min(time_ns) FROM entries JOIN messages ON messages.id = message
-        WHERE grp = ? GROUP BY entries.log_index, entries.term
+        SELECT e.log_index, e.term, min(time_ns) FROM distinct_entries e JOIN messages ON messages.id = message
+        WHERE grp = ? GROUP BY e.log_index, e.term
     """
     for group in groups:
         sent = {(index, term): time_ns for index, term, time_ns in connection.execute(first_sent, (group,))}
@@ -239,7 +239,7 @@ def _query_log_writes(
     of_group = "AND message IN (SELECT id FROM messages WHERE grp = ?)" if groups > 1 else ""
     query = f"""
         WITH first_sent AS (
-            SELECT log_index, term, min(message) AS message FROM entries
+            SELECT log_index, term, min(message) AS message FROM distinct_entries
             WHERE log_index > 0 {of_group} GROUP BY log_index, term
         )
         SELECT e.log_index, row_number() OVER (PARTITION BY e.log_index, e.term ORDER BY position, part), e.term,
@@ -306,7 +306,7 @@ def _compare_with_log(recording: Recording) -> list[Result]:
     long_values = None
     if captured:
         history = _as_recorded(history)
-    elif connection.execute("SELECT 1 FROM entries WHERE length(value) != value_size LIMIT 1").fetchone():
+    elif connection.execute("SELECT 1 FROM distinct_entries WHERE length(value) != value_size LIMIT 1").fetchone():
         long_values = LongValues(history, _find_packing(workload, recording.settings.workload_options), unpack)
         history = long_values.rename(history)
     puts = list(committed_puts(connection, history, unpack, captured=captured, long_values=long_values))

@@ -25,7 +25,7 @@ from raftmon.setup.topology import Host, Topology
 _PAUSE_S = 0.5
 _POLL_EVERY_S = 1.0
 _MOST_S = 15.0
-_WRITTEN_KEYS = "SELECT DISTINCT key FROM entries WHERE value_size > 0 AND key LIKE ?"
+_WRITTEN_KEYS = "SELECT DISTINCT key FROM distinct_entries WHERE value_size > 0 AND key LIKE ?"
 _MEMBERS = "SELECT DISTINCT source FROM messages WHERE kind IN ('MsgApp', 'MsgAppResp') AND NOT reject"
 
 

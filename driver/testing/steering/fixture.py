@@ -123,7 +123,7 @@ class TestRaft(SteeredNetwork):
         self._learn_transport()
         self.needs_greeting = self._log.has_greetings()
         self._unread = self._count_unread()
-        self._step_ns = self.now()
+        self.step_ns = self.now()
 
     def _write_to_all(self) -> bool:
         leader = self.cluster.inner.leader()
@@ -152,7 +152,7 @@ class TestRaft(SteeredNetwork):
 
     def _last_sent(self, leader: str, after_ns: int = 0) -> int:
         """Return the last entry that a node has sent in the latest term in which it led."""
-        appends = self.messages(f"source {leader} {LEADS}", after=after_ns)
+        appends = self.peek(f"source {leader} {LEADS}", after=after_ns)
         return max(((append.term, max(append.index, append.last_index)) for append in appends), default=(0, 0))[1]
 
     def require_progress(self, gone: Collection[str] = ()) -> str:
@@ -236,10 +236,8 @@ class TestRaft(SteeredNetwork):
             return self.advance_term(request.term, -1)
 
         # A pre-vote carries the next term in some systems and the current one in others. An election shows which.
-        for vote in self.messages("MsgVote", after=0):
-            earlier = [
-                asked for asked in self.messages(f"source {vote.source} MsgPreVote", after=0) if asked.id < vote.id
-            ]
+        for vote in self.peek("MsgVote"):
+            earlier = [asked for asked in self.peek(f"source {vote.source} MsgPreVote") if asked.id < vote.id]
             if earlier:
                 return request.term - 1 if earlier[-1].term == vote.term else request.term
         raise NotSetUp("no election shows which term a pre-vote carries")
@@ -249,7 +247,7 @@ class TestRaft(SteeredNetwork):
         """Return the highest term that these nodes (default: all) have been in, as far as their messages show."""
         self.catch_up()
         sources = f"source {','.join(nodes)} " if nodes else ""
-        messages = self.messages(f"{sources}not (MsgPreVote or MsgPreVoteResp)", after=0)
+        messages = self.peek(f"{sources}not (MsgPreVote or MsgPreVoteResp)")
         return max([self.term, *(message.term for message in messages)])
 
     @takes_nodes("raft", "leader", "followers")
@@ -274,7 +272,7 @@ class TestRaft(SteeredNetwork):
             if self.sent(f"source {node} {LEADS}", after=self.now(), within_s=self.quiet_s):
                 advice = ": try traits.check_quorum = false" if self.traits.check_quorum else ""
                 self._give_up(f"{node} to step down{advice}")
-            self._give_up_on_election(node, self.messages(ASKS, after=after_ns))
+            self._give_up_on_election(node, self.peek(ASKS, after=after_ns))
         return request
 
     def _give_up_on_election(self, node: str, requests: Sequence[Message]) -> NoReturn:
@@ -286,7 +284,7 @@ class TestRaft(SteeredNetwork):
     def _find_last_as_leader(self, node: str) -> Message | None:
         """Return a node's last message as the leader, unless it has stood, followed or restarted since."""
         started_ns = self.cluster.inner.restarted().get(node, 0)
-        own = self.messages(f"source {node} ({LEADS} or {ASKS} or MsgAppResp)", after=started_ns)
+        own = self.peek(f"source {node} ({LEADS} or {ASKS} or MsgAppResp)", after=started_ns)
         return own[-1] if own and own[-1].kind in ("MsgApp", "MsgHeartbeat") else None
 
     def _silence(self, *nodes: str) -> None:
@@ -376,13 +374,13 @@ class TestRaft(SteeredNetwork):
         self.get_ahead(node, *others)
 
         self._chosen_leader = node
-        last_led = max(message.term for message in self.messages(LEADS, after=0))
+        last_led = max(message.term for message in self.peek(LEADS))
         former = f"{LEADS} term <= {last_led}"
         afterwards = [f"({condition}) and not ({former})" for condition in (self.heartbeats(node, *voters), *also)]
         self.only(pre_votes(node, *voters), votes(node, *voters), *afterwards)
         leads = f"{LEADS} term > {last_led}"
         if not self.sent(f"source {node} ({ASKS} or {leads})", within_s=self.patience_s):
-            self._give_up_on_election(node, self.messages(ASKS))
+            self._give_up_on_election(node, self.peek(ASKS, after=self.step_ns))
         return self.expect(f"source {node} {leads}").term
 
     # Operations of clients. The history records all of them.
@@ -435,7 +433,7 @@ class TestRaft(SteeredNetwork):
             return append.last_index > end
 
         advice = "\nif it waits for the previous commit, set traits.concurrent_writes = false" if is_second else ""
-        self.within(lambda: proposal.error or self.messages(appends, is_new, after=began_ns), self.patience_s)
+        self.within(lambda: proposal.error or self.peek(appends, is_new, after=began_ns), self.patience_s)
         append = self.sent(appends, is_new, after=began_ns)
         if append is None:
             self._require_alive()
@@ -496,7 +494,7 @@ class TestRaft(SteeredNetwork):
 
     def _find_leader(self, time_ns: int) -> str | None:
         """Return the leader of the latest term that had one at this time."""
-        messages = self.messages(LEADS, lambda message: message.time_ns <= time_ns, after=0)
+        messages = self.peek(LEADS, lambda message: message.time_ns <= time_ns)
         return max(messages, key=lambda message: message.term).source if messages else None
 
     @takes_nodes("raft", "follower")

@@ -69,7 +69,7 @@ class Recovery:
         return None
 
     def _find_reign(self) -> Reign | None:
-        return find_reign(self._raft.messages("term >= 0", after=0), self._watch.period)
+        return find_reign(self._raft.peek("term >= 0"), self._watch.period)
 
     def _has_reached_all(self, reign: Reign, index: int) -> bool:
         lagging = reign.list_lagging(index)

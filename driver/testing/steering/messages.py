@@ -1,4 +1,4 @@
-"""The recorded messages of a running cluster, selected by the conditions of the rule language."""
+"""The recorded messages of a running cluster, selected by filters."""
 
 from __future__ import annotations
 
@@ -7,19 +7,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from raftmon.driver.testing.recorded_messages import Message, await_recorder, parse_row
+from raftmon.driver.testing.recorded_messages import LiveMessages, Message, await_recorder
 from raftmon.monitor.raft.codecs.by_names.transports import GRPC, NET_RPC
-from raftmon.monitor.raft.database.location import locate_messages
-from raftmon.monitor.raft.database.query import read_meta
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.query import Filter, read_meta
+from raftmon.monitor.raft.filters.links import list_filtered_links
 from raftmon.monitor.raft.inferences import RANKED_TERMS, MessageType, list_corrections, list_message_types
 from raftmon.monitor.raft.message import SNAPSHOT_ANSWERED
-from raftmon.monitor.rules.actions.kinds import Accept
-from raftmon.monitor.rules.conditions.messages import HeadTest, head_test
-from raftmon.monitor.rules.language import parse_match
-from raftmon.monitor.rules.rule import Rule, named_roles, with_roles
 from raftmon.setup.errors import InputError
-from raftmon.setup.topology import Link
 
 __all__ = ["Message", "MessageLog", "Transfer"]
 
@@ -46,33 +40,33 @@ class MessageLog:
     def __init__(self, folder: Path, hosts: Sequence[str]) -> None:
         self._folder = folder
         self._hosts = hosts
-        self._database = open_store(locate_messages(folder))
+        self._live = LiveMessages(folder)
+        self._database = self._live.database
         self._messages: list[Message] = []
         self._last_id = 0
-        self._rules: dict[str, Rule] = {}
-        self._tests: dict[tuple[str, str], dict[tuple[str, str], HeadTest]] = {}
 
     def catch_up(self) -> bool:
         """Wait until all messages that were sent so far are recorded. Return False if the recorder is too slow."""
         return await_recorder(self._folder)
 
-    def select(self, condition: str, after_ns: int = 0, group: str = "") -> list[Message]:
-        """Return the matching messages after a time (CLOCK_MONOTONIC), oldest first. Raises InputError.
-
-        Roles are those in this Raft ``group``.
-        """
+    def select(self, condition: str, after_ns: int = 0) -> list[Message]:
+        """Return the matching messages after a time (CLOCK_MONOTONIC), oldest first. Raises InputError."""
         if not isinstance(condition, str):
             raise InputError(f"the condition {condition!r} is not a text, such as 'n1->n2 MsgVote'")
-        self._read_new()
-        tests = self._compile(condition, group)
-
-        first = bisect.bisect_right(self._messages, after_ns, key=lambda message: message.time_ns)
-        return [message for message in self._messages[first:] if tests[message.source, message.target](message.head)]
+        return list(filter(self._is_between_hosts, self._live.select(Filter(condition, since_ns=after_ns + 1))))
 
     def list_all(self) -> Sequence[Message]:
-        """Return all messages so far, oldest first."""
-        self._read_new()
+        """Return all messages that nodes have sent so far, oldest first, as they were when they were first read."""
+        for message in self._live.select(Filter(after_id=self._last_id)):
+            self._last_id = max(self._last_id, message.id)
+            if message.id > 0 and self._is_between_hosts(message):
+                bisect.insort(self._messages, message, key=lambda listed: listed.time_ns)
         return self._messages
+
+    def list_last_on_links(self, condition: str, count: int) -> list[Message]:
+        """Return the last messages of the links on which a condition can hold."""
+        links = list_filtered_links(condition, self._hosts)
+        return [message for message in self.list_all() if (message.source, message.target) in links][-count:]
 
     def entry_index(self, append: Message, key: str) -> int | None:
         """Return the index of the append's entry whose key contains ``key``, or None."""
@@ -124,26 +118,6 @@ class MessageLog:
         """Close the database."""
         self._database.close()
 
-    def _compile(self, condition: str, group: str) -> dict[tuple[str, str], HeadTest]:
-        """Return the condition's test for each link. A role means the nodes that have it in the latest led term."""
-        if condition not in self._rules:
-            self._rules[condition] = Rule("query", parse_match(condition, self._hosts), Accept())
-        rule = self._rules[condition]
-        leader = self._find_last_leader(group) if named_roles(rule, self._hosts) else ""
-
-        if (condition, leader) not in self._tests:
-            match = with_roles(rule, leader, set(self._hosts) - {leader}).match if leader else rule.match
-            links = [(source, target) for source in self._hosts for target in self._hosts if source != target]
-            self._tests[condition, leader] = {link: head_test(match.specialise(Link(*link))) for link in links}
-        return self._tests[condition, leader]
-
-    def _find_last_leader(self, group: str) -> str:
-        led = [sent for sent in self._messages if sent.group == group and sent.kind in ("MsgApp", "MsgHeartbeat")]
-        return max(led, key=lambda message: message.term).source if led else ""
-
-    def _read_new(self) -> None:
-        for row in self._database.execute("SELECT * FROM messages WHERE id > ?", (self._last_id,)).fetchall():
-            self._last_id = row["id"]
-            # A codec may not know the ends of a connection's first messages.
-            if row["source"] in self._hosts and row["target"] in self._hosts and row["source"] != row["target"]:
-                bisect.insort(self._messages, parse_row(self._database, row), key=lambda message: message.time_ns)
+    def _is_between_hosts(self, message: Message) -> bool:
+        """A codec may not know the ends of a connection's first messages."""
+        return message.source in self._hosts and message.target in self._hosts and message.source != message.target

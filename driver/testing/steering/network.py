@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn, TypeVar
@@ -40,6 +40,7 @@ FOLLOW_STREAMS = "steering: term < 0 drop optional"
 _POLL_S = 0.03
 _LEAST_PATIENCE_S = 15.0
 _PATIENCE_TIMEOUTS = 12
+_SHOWN_MESSAGES = 3
 _ALL_HELD = 10_000
 
 
@@ -55,10 +56,10 @@ def why_not_steerable(codec: Codec | None) -> str | None:
 
 
 class SteeredNetwork:
-    """The messages of one Raft group. Conditions are those of rules: ``n1->n2 MsgVote term > 3``.
+    """The messages of one Raft group. Conditions are filters, such as ``n1->n2 MsgVote term > 3``.
 
-    A *step* begins with each call of ``only`` or ``release``. Queries see the messages of the current step, whether
-    they arrived or not, unless ``after`` is a message or a time (``now()``, or 0 for all).
+    ``step_ns`` is when the current *step* began, with the last call of ``only``, ``allow_all``, ``release`` or
+    ``elect``. Queries see messages whether they arrived or not.
 
     ``patience_s`` limits each wait for something that must happen. ``quiet_s`` is how long a test watches for
     something that must not. ``may_exit`` has the nodes that may end by themselves, such as removed members.
@@ -86,7 +87,7 @@ class SteeredNetwork:
         self.patience_s = max(_LEAST_PATIENCE_S, _PATIENCE_TIMEOUTS * self.traits.election_timeout_s[1])
 
         self._log = MessageLog(Path(cluster.folder), [host.name for host in inner.topology.hosts()])
-        self._step_ns = 0
+        self.step_ns = 0
         self._allowed: tuple[str, ...] = (ANY,)
         self._gate: str | None = None
         self._unread = 0
@@ -102,7 +103,7 @@ class SteeredNetwork:
 
     def only(self, *allowed: str) -> None:
         """Drop every message that matches none of these conditions, until the next call."""
-        self._step_ns = self.now()
+        self.step_ns = self.now()
         self._replace_gate(allowed)
 
     def allow_all(self) -> None:
@@ -137,7 +138,7 @@ class SteeredNetwork:
     def release(self, name: str) -> None:
         """Wait until a ``hold`` has a message, and deliver what it holds. Later messages are held again."""
         self.wait_held(name)
-        self._step_ns = self.now()
+        self.step_ns = self.now()
         self.monitor.release(name, _ALL_HELD)
 
     def require_awaited(self, responses: str) -> None:
@@ -145,32 +146,43 @@ class SteeredNetwork:
         if self.has_calls and not self.sent(responses, self._log.has_arrived_late, after=0, within_s=self.quiet_s):
             not_applicable("a node gives up its call before the response is late enough")
 
-    def messages(self, condition: str, where: Where = bool, *, after: Message | int | None = None) -> list[Message]:
-        """Return the recorded messages that match the condition and the function ``where``, oldest first."""
-        if isinstance(after, Message):
-            after = after.time_ns
-        matching = self._log.select(condition, self._step_ns if after is None else after, self.group)
+    def messages(self, condition: str, where: Where = bool, *, after: Message | int = 0) -> list[Message]:
+        """Return the recorded messages that match the condition and the function ``where``, oldest first.
+
+        It searches the whole recording, unless ``after`` is a message or a time, such as ``now()`` or ``step_ns``.
+        """
+        self.catch_up()
+        return self.peek(condition, where, after=after)
+
+    def peek(self, condition: str, where: Where = bool, *, after: Message | int = 0) -> list[Message]:
+        """Return ``messages`` without waiting for the recorder, so the newest may be missing. Use it to poll."""
+        matching = self._log.select(condition, after.time_ns if isinstance(after, Message) else after)
         return [message for message in matching if message.group == self.group and where(message)]
 
     def sent(
         self, condition: str, where: Where = bool, *, after: Message | int | None = None, within_s: float = 0.0
     ) -> Message | None:
-        """Return the first such message, or None if none was sent by ``within_s`` from now."""
-        matching = self.within(lambda: self.messages(condition, where, after=after), within_s)
+        """Return the first such message of the current step, or None if none was sent by ``within_s`` from now.
+
+        A step begins with each ``only``, ``allow_all``, ``release`` and ``elect``. With ``after``, the search begins
+        at that message or time instead. ``after=0`` searches the whole recording.
+        """
+        start = self.step_ns if after is None else after
+        matching = self.within(lambda: self.peek(condition, where, after=start), within_s)
         if not matching:
             self.catch_up()
-            matching = self.messages(condition, where, after=after)
+            matching = self.peek(condition, where, after=start)
         return matching[0] if matching else None
 
     def expect(self, condition: str, where: Where = bool, *, after: Message | int | None = None) -> Message:
-        """Wait for the first such message, and return it. Raises NotSetUp if none is sent."""
+        """Wait for the first such message, as ``sent`` finds it, and return it. Raises NotSetUp if none is sent."""
         message = self.sent(condition, where, after=after, within_s=self.patience_s)
         if message is None:
-            self._give_up(f"a message {condition}")
+            self._give_up(f"a message {condition}", self._describe_search(condition, where, after))
         return message
 
     def catch_up(self) -> None:
-        """Wait until ``messages`` sees all that was sent so far."""
+        """Wait until ``peek`` sees all that was sent so far."""
         self.need(self._log.catch_up(), "the recorder is too far behind")
 
     def within(self, ask: Callable[[], T | None], timeout_s: float) -> T | None:
@@ -268,9 +280,24 @@ class SteeredNetwork:
         was_restarted = bool(self.cluster.inner.node_processes[node].restarts)
         return was_restarted or (self.cluster.is_judged and is_cluster_intact(self.cluster))
 
-    def _give_up(self, what: str) -> NoReturn:
+    def _give_up(self, what: str, details: Sequence[str] = ()) -> NoReturn:
         self._require_alive()
-        raise NotSetUp(self._explain_obstacle(f"timed out after {self.patience_s:g} s waiting for {what}"))
+        obstacle = self._explain_obstacle(f"timed out after {self.patience_s:g} s waiting for {what}")
+        raise NotSetUp("\n".join([obstacle, *details]))
+
+    def _describe_search(self, condition: str, where: Where, after: Message | int | None) -> list[str]:
+        """Return the lines that say where ``expect`` has searched, and what the nodes sent instead."""
+        start_ns = self.step_ns if after is None else after.time_ns if isinstance(after, Message) else after
+        window = f"the last {(self.now() - start_ns) / 1e9:.1f} s" if start_ns else "the whole recording"
+        if after is None and start_ns:
+            window += ", since the last only, allow_all, release or elect"
+        lines = [f"searched {window}"]
+        if earlier := self.peek(condition, where):
+            lines.append(f"an earlier match, which after=0 would allow: {earlier[-1]}")
+
+        last = self._log.list_last_on_links(condition, _SHOWN_MESSAGES)
+        lines.append("the last messages on its links:" if last else "no message was sent on its links")
+        return [*lines, *(f"  {message}" for message in last)]
 
     def _explain_obstacle(self, obstacle: str) -> str:
         """Return the row of a test that was not set up: raftmon's own failure, or the obstacle and what may help."""
@@ -284,8 +311,8 @@ class SteeredNetwork:
         since_ns = self.now() - round(self.patience_s * 1e9)
         if starvation := describe_starvation(counters, since_ns, self.now()):  # and so would late ones
             return f"{obstacle}\n{starvation}"
-        messages = self.messages(ANY, after=0)
-        hints = suggest_traits(messages, self.traits, self.cluster.inner.restarted(), self._step_ns)
+        messages = self.peek(ANY)
+        hints = suggest_traits(messages, self.traits, self.cluster.inner.restarted(), self.step_ns)
         return "\n".join([obstacle, *hints])
 
     def _in_group(self, condition: str) -> str:

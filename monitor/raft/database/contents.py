@@ -79,7 +79,7 @@ def list_systems(wire: sqlite3.Connection) -> list[str]:
 
 def list_entry_operations(wire: sqlite3.Connection) -> list[str]:
     """Return the kinds of operations in the log entries, such as ``put``."""
-    return select_values(wire, "SELECT DISTINCT operation FROM entries")
+    return select_values(wire, "SELECT DISTINCT operation FROM distinct_entries")
 
 
 def list_replicating_groups(wire: sqlite3.Connection) -> list[str]:

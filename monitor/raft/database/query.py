@@ -6,7 +6,7 @@ import heapq
 import sqlite3
 import sys
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from operator import itemgetter
 from typing import Any, NamedTuple
@@ -14,7 +14,8 @@ from typing import Any, NamedTuple
 import orjson
 
 from raftmon.monitor.raft.database.where import SqlCondition, parse_where
-from raftmon.monitor.raft.message import CONDITIONAL, LEADER_KINDS, WRITE
+from raftmon.monitor.raft.fields import RECORDED_FIELDS
+from raftmon.monitor.raft.message import CONDITIONAL, LEADER_KINDS, WRITE, MessageHead
 from raftmon.monitor.raft.treatment import Fate, RuleEffect, parse_treatment
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.grouping import group_pairs
@@ -23,20 +24,13 @@ from raftmon.setup.util.numeric_order import sort_numerically
 _MAX_UNANSWERED = 10_000
 _ALL = SqlCondition("1", {})
 _ARRIVAL = f"arrival, late_ns, CASE action WHEN '{RuleEffect.DELAY_PACKET}' THEN verdict END"
-MESSAGE_COLUMNS = (
-    "m.id, m.time_ns, m.kind, m.source, m.target, m.term, m.log_term, m.log_index, m.commit_index, m.entries, "
-    "m.first_index, m.last_index, m.reject, m.reject_hint, m.context, m.snapshot_index, m.snapshot_term, m.grp, "
-    "c.name AS channel, c.system AS system, m.first_packet, m.last_packet, m.size, m.verdict, m.delivered, "
-    "m.action, m.arrival, m.late_ns, m.copies_ns"
+MESSAGE_COLUMNS = ", ".join(f"{field.sql} AS {field.stored_name}" for field in RECORDED_FIELDS)
+_HEAD_COLUMNS = {field.name: field.stored_name for field in RECORDED_FIELDS if hasattr(MessageHead, field.name)}
+MESSAGE_TABLES = "messages m LEFT JOIN channels c ON c.id = m.channel"  # an interrupted recorder may lack channels
+_FORGED_AS_MESSAGES = "(SELECT {} FROM forged) m, (SELECT {}) c".format(
+    ", ".join(f"{field.forged} AS {field.stored_name}" for field in RECORDED_FIELDS if field.definition),
+    ", ".join(f"{field.forged} AS {field.sql.removeprefix('c.')}" for field in RECORDED_FIELDS if not field.definition),
 )
-_FORGED_AS_MESSAGES = """(
-    SELECT -id AS id, time_ns, kind, source, target, term, log_term, log_index, commit_index, 0 AS entries,
-        NULL AS first_index, NULL AS last_index, reject, 0 AS reject_hint, NULL AS context, NULL AS snapshot_index,
-        NULL AS snapshot_term, '' AS grp, packet AS first_packet, packet AS last_packet, 0 AS size,
-        'forged by the monitor' AS verdict, delivered, 'forge' AS action,
-        CASE WHEN NOT delivered THEN 'lost' END AS arrival, NULL AS late_ns, NULL AS copies_ns
-    FROM forged
-) m, (SELECT 'monitor' AS name, (SELECT system FROM channels LIMIT 1) AS system) c"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +82,7 @@ class Filter:
         if self == Filter():
             return _ALL
         condition = self.condition(start_ns)
-        ids = f"SELECT m.id FROM messages m JOIN channels c ON c.id = m.channel WHERE {condition.sql}"
+        ids = f"SELECT m.id FROM {MESSAGE_TABLES} WHERE {condition.sql}"
         return SqlCondition(f"+id IN ({ids})", condition.parameters)
 
 
@@ -143,17 +137,14 @@ def find_highest_term(wire: sqlite3.Connection) -> int:
 
 
 def select_messages(
-    connection: sqlite3.Connection, wanted: Filter, limit: int | None = None, zero_ns: int | None = None
+    connection: sqlite3.Connection, wanted: Filter, zero_ns: int | None = None, columns: str = MESSAGE_COLUMNS
 ) -> Iterator[sqlite3.Row]:
-    """Yield the selected messages in the order in which they were seen.
+    """Yield the selected messages that nodes sent, in the order in which they were seen.
 
     The field ``time`` counts from ``zero_ns`` on the recording's clock (default: from the first message).
     """
     condition = wanted.condition(first_time(connection) if zero_ns is None else zero_ns)
-    sql = (
-        f"SELECT {MESSAGE_COLUMNS} FROM messages m JOIN channels c ON c.id = m.channel "
-        f"WHERE {condition.sql} ORDER BY m.id" + (f" LIMIT {int(limit)}" if limit is not None else "")
-    )
+    sql = f"SELECT {columns} FROM {MESSAGE_TABLES} WHERE {condition.sql} ORDER BY m.id"
     # "yield from" would close the cursor at the generator's end, which raises if Ctrl-C has closed the database first.
     for row in connection.execute(sql, condition.parameters):  # noqa: UP028
         yield row
@@ -166,10 +157,19 @@ def select_forged(connection: sqlite3.Connection, wanted: Filter, zero_ns: int |
     return connection.execute(sql, condition.parameters).fetchall()
 
 
-def merge_by_time(messages: Iterable[sqlite3.Row], forged: Iterable[sqlite3.Row]) -> Iterator[sqlite3.Row]:
-    """Yield the nodes' messages in their order, with the forged ones between them."""
+def merge_by_time(messages: Iterable[sqlite3.Row], forged: Sequence[sqlite3.Row]) -> Iterator[sqlite3.Row]:
+    """Return the nodes' messages in their order, with the forged ones between them."""
+    if not forged:
+        return iter(messages)
     time_of = itemgetter("time_ns")
-    yield from heapq.merge(messages, sorted(forged, key=time_of), key=time_of)
+    return iter(heapq.merge(messages, sorted(forged, key=time_of), key=time_of))
+
+
+def parse_head(row: sqlite3.Row) -> MessageHead:
+    """Return a row of ``select_messages`` as the header that a rule has seen, without its entries' operations."""
+    head = MessageHead(carrier=row["channel"], **{name: row[column] for name, column in _HEAD_COLUMNS.items()})
+    head.reject = bool(head.reject)
+    return head
 
 
 def _state(row: sqlite3.Row) -> dict[str, Any]:
@@ -276,7 +276,8 @@ def _count_puts(connection: sqlite3.Connection, effects: Mapping[str, str], sele
     conditional = {name for name, effect in effects.items() if effect == CONDITIONAL} - writing
     query = f"""
         SELECT COUNT(*) FROM (
-            SELECT DISTINCT COALESCE(request_id, log_index), key, value FROM entries
+            SELECT DISTINCT COALESCE(request_id, log_index), key, value
+            FROM {"distinct_entries" if selected is _ALL else "entries"}
             WHERE log_index > 0 AND message IN (SELECT id FROM messages WHERE entries > 0 AND {selected.sql}) AND (
                 operation IN (SELECT value FROM json_each(:writing))
                 OR value_size > 0 AND operation IN (SELECT value FROM json_each(:conditional))

@@ -21,8 +21,10 @@ import orjson
 
 from raftmon.monitor.packets.headers import IPV4_HEADER_BYTES, address_pair, locate_transport
 from raftmon.monitor.raft.database.location import locate_messages
+from raftmon.monitor.raft.database.schema import ENTRIES_VIEW, ENTRY_COLUMNS, TABLES
 from raftmon.monitor.raft.database.times import convert_message_times
-from raftmon.monitor.raft.message import MessageHead, RaftMessage
+from raftmon.monitor.raft.fields import SCHEMA_VERSION
+from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.deferred_imports import deferred_imports
@@ -33,7 +35,6 @@ with deferred_imports():
     from raftmon.monitor.raft.codecs.base import Codec
     from raftmon.monitor.raft.decoder import Decoder
 
-SCHEMA_VERSION = 4
 WANTED = "messages.wanted"
 """A file next to ``messages.sqlite`` during the run. Its modification time is that of the last request."""
 _REQUEST_INTERVAL_S = 0.3
@@ -65,63 +66,9 @@ class LiveConnection(sqlite3.Connection):
             self.close()
 
 
-TABLES = """
-CREATE TABLE meta (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
-CREATE TABLE channels (
-    id INTEGER PRIMARY KEY, name TEXT NOT NULL, system TEXT NOT NULL, source TEXT, target TEXT,
-    source_address TEXT NOT NULL, target_address TEXT NOT NULL
-);
-CREATE TABLE messages (
-    id INTEGER PRIMARY KEY, time_ns INTEGER NOT NULL, kind TEXT NOT NULL, source TEXT, target TEXT,
-    term INTEGER NOT NULL, log_term INTEGER NOT NULL, log_index INTEGER NOT NULL, commit_index INTEGER NOT NULL,
-    entries INTEGER NOT NULL, first_index INTEGER, last_index INTEGER, reject INTEGER NOT NULL,
-    reject_hint INTEGER NOT NULL, context BLOB, snapshot_index INTEGER, snapshot_term INTEGER, grp TEXT NOT NULL,
-    channel INTEGER NOT NULL REFERENCES channels(id), first_packet INTEGER NOT NULL, last_packet INTEGER NOT NULL,
-    size INTEGER NOT NULL, verdict TEXT, delivered INTEGER, action TEXT, arrival TEXT, late_ns INTEGER, copies_ns TEXT
-);
-CREATE TABLE forged (
-    id INTEGER PRIMARY KEY, time_ns INTEGER NOT NULL, kind TEXT NOT NULL, source TEXT NOT NULL, target TEXT NOT NULL,
-    term INTEGER NOT NULL, log_term INTEGER NOT NULL, log_index INTEGER NOT NULL, commit_index INTEGER NOT NULL,
-    reject INTEGER NOT NULL, packet INTEGER NOT NULL, delivered INTEGER NOT NULL, rule TEXT
-);
-CREATE TABLE rewrites (message INTEGER PRIMARY KEY REFERENCES messages(id), rule TEXT NOT NULL);
-CREATE TABLE entries (
-    message INTEGER NOT NULL REFERENCES messages(id), position INTEGER NOT NULL, part INTEGER NOT NULL,
-    log_index INTEGER NOT NULL, term INTEGER NOT NULL, operation TEXT NOT NULL, key TEXT, value BLOB,
-    value_size INTEGER NOT NULL, request_id TEXT, detail TEXT, PRIMARY KEY (message, position, part)
-) WITHOUT ROWID;
-CREATE TABLE events (
-    time_ns INTEGER NOT NULL, kind TEXT NOT NULL, channel INTEGER NOT NULL, text TEXT NOT NULL, packet INTEGER NOT NULL
-);
-CREATE TABLE changes (
-    time_ns INTEGER NOT NULL, grp TEXT NOT NULL, what TEXT NOT NULL, node TEXT NOT NULL, value TEXT NOT NULL,
-    packet INTEGER NOT NULL
-);
-CREATE TABLE states (
-    time_ns INTEGER NOT NULL, grp TEXT NOT NULL, node TEXT NOT NULL, term INTEGER NOT NULL, role TEXT NOT NULL,
-    commit_index INTEGER NOT NULL, match_index INTEGER NOT NULL, leader TEXT
-);
-CREATE TABLE elections (
-    grp TEXT NOT NULL, term INTEGER NOT NULL, candidate TEXT NOT NULL, start_ns INTEGER NOT NULL, cause TEXT NOT NULL,
-    silent_ms REAL, end_ns INTEGER, winner TEXT, votes TEXT NOT NULL, pre_vote_ns INTEGER
-);
-CREATE TABLE violations (
-    id INTEGER PRIMARY KEY, time_ns INTEGER NOT NULL, grp TEXT NOT NULL, invariant TEXT NOT NULL,
-    sentence TEXT NOT NULL, witnesses TEXT NOT NULL
-);
-"""
-LIVE_INDEXES = """
-CREATE INDEX messages_time ON messages(time_ns);
-CREATE INDEX states_node ON states(node, time_ns);
-"""  # for queries of a live run; cheap to maintain
-INDEXES = """
-CREATE INDEX messages_packet ON messages(last_packet);
-CREATE INDEX entries_index ON entries(log_index);
-CREATE INDEX messages_kind ON messages(kind, time_ns);
-CREATE INDEX messages_link ON messages(source, target, time_ns);
-CREATE INDEX entries_key ON entries(key);
-"""  # created at the end: sorting all rows once is cheaper than inserting each
 _COMPUTED_ACTION = "CASE WHEN verdict IS NOT NULL THEN action_of(verdict) END"  # for schema 1
+_REWRITING_RULE = "CASE WHEN action IS NOT NULL THEN (SELECT rule FROM main.rewrites WHERE message = id) END"  # 4
+_ENTRY_TABLES = ("distinct_entries", "entry_runs")
 _HAS_UTC = """SELECT 1 FROM meta WHERE key = 'clock' AND value = '"utc"'"""
 
 
@@ -211,9 +158,10 @@ def _adapt_or_find_foreign_table(connection: LiveConnection) -> str | None:
     If the database is older, temporary views supply missing columns, and missing tables as empty.
     """
     kinds = dict(connection.execute("SELECT name, type FROM sqlite_master").fetchall())
+    has_entry_runs = "distinct_entries" in kinds or connection.schema_version == SCHEMA_VERSION
     for table, columns in _columns().items():
         present = _columns_of(connection, table) if kinds.get(table) == "table" else ()
-        if set(columns) <= set(present):
+        if set(columns) <= set(present) or (table in _ENTRY_TABLES and not has_entry_runs):
             continue
         is_not_a_table = table in kinds and not present  # such as a view, which may be endless
         if connection.schema_version == SCHEMA_VERSION or is_not_a_table:
@@ -223,24 +171,46 @@ def _adapt_or_find_foreign_table(connection: LiveConnection) -> str | None:
             connection.execute(f"CREATE TEMP TABLE {table} ({', '.join(columns)})")
         else:
             supply_columns(connection, table)
-    return None
+
+    if has_entry_runs:
+        is_ours = connection.execute("SELECT 1 FROM sqlite_master WHERE sql = ?", (ENTRIES_VIEW,)).fetchone()
+    else:
+        is_ours = kinds.get("entries", "table") == "table"
+        _supply_distinct_entries(connection)
+    return None if is_ours else "entries"
+
+
+def _supply_distinct_entries(connection: sqlite3.Connection) -> None:
+    """Show the table ``entries`` of the formats 1 to 4 as today's two tables, in which each copy counts as distinct."""
+    columns = f"message, position, part, {ENTRY_COLUMNS}"
+    if not _columns_of(connection, "entries"):
+        connection.execute(f"CREATE TEMP TABLE entries ({columns})")
+    number = "(message << 24) + position"
+    connection.execute(f"CREATE TEMP VIEW distinct_entries AS SELECT {number} AS entry, {columns} FROM entries")
+    connection.execute(
+        f"CREATE TEMP VIEW entry_runs AS SELECT message, position, {number} AS first_entry, {number} AS last_entry "
+        "FROM entries WHERE part = 0"
+    )
 
 
 def supply_columns(connection: sqlite3.Connection, table: str, **expressions: str) -> None:
     """Hide a table of an older database behind a view with today's columns, of which ``expressions`` compute some.
 
-    Other missing columns are NULL, but a message's ``action`` follows from its ``verdict``.
+    Other missing columns are NULL, but a message's ``action`` follows from its ``verdict``, and its ``rules`` are
+    known if they have rewritten it.
     """
     present = _columns_of(connection, table)
     if not present:
         return
-    values = {column: column if column in present else "NULL" for column in _columns()[table]} | expressions
+    values = dict.fromkeys(_columns()[table], "NULL") | {column: f'"{column}"' for column in present} | expressions
+    if table == "messages" and "rules" not in present and _columns_of(connection, "rewrites"):
+        values["rules"] = _REWRITING_RULE
     if table == "messages" and "action" not in present and "verdict" in present:
         connection.create_function("action_of", 1, _compute_action, deterministic=True)
         values["action"] = _COMPUTED_ACTION
-    if table not in ("meta", "entries"):  # they are WITHOUT ROWID
+    if table not in ("meta", *_ENTRY_TABLES):  # they are WITHOUT ROWID
         values["rowid"] = "rowid"
-    selected = ", ".join(f"{value} AS {column}" for column, value in values.items())
+    selected = ", ".join(f'{value} AS "{column}"' for column, value in values.items())
     connection.execute(f"DROP VIEW IF EXISTS temp.{table}")
     connection.execute(f"CREATE TEMP VIEW {table} AS SELECT {selected} FROM main.{table}")
 
@@ -259,24 +229,6 @@ def read_message(connection: sqlite3.Connection, number: int) -> sqlite3.Row:
     """Return the row of ``messages`` with this id, which must exist."""
     row: sqlite3.Row = connection.execute("SELECT * FROM messages WHERE id = ?", (number,)).fetchone()
     return row
-
-
-def parse_head(row: sqlite3.Row, carrier: str, **more: Any) -> MessageHead:
-    """Return the header in a row of ``messages``, without its entries' operations. ``more`` are further fields."""
-    return MessageHead(
-        kind=row["kind"],
-        carrier=carrier,
-        term=row["term"],
-        log_term=row["log_term"],
-        index=row["log_index"],
-        entries=row["entries"],
-        commit=row["commit_index"],
-        size=row["size"],
-        context=row["context"],
-        group=row["grp"],
-        reject=bool(row["reject"]),
-        **more,
-    )
 
 
 def find_recorded(record: Path, capture: Path, number: int, codecs: Sequence[Codec]) -> RaftMessage:

@@ -12,21 +12,18 @@ import contextlib
 import math
 import sqlite3
 from collections.abc import Iterable, Mapping, Sequence
+from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from raftmon.monitor.raft.database.reading import (
-    INDEXES,
-    LIVE_INDEXES,
-    SCHEMA_VERSION,
-    TABLES,
-    open_store,
-)
+from raftmon.monitor.raft.database.reading import open_store
+from raftmon.monitor.raft.database.schema import ENTRY_COLUMNS, INDEXES, LIVE_INDEXES, RUN_ALIGNMENT, TABLES
 from raftmon.monitor.raft.directory import MEMBER_ID, find_member_ids
+from raftmon.monitor.raft.fields import RECORDED_FIELDS, SCHEMA_VERSION
 from raftmon.monitor.raft.message import merge_effect, text_of
-from raftmon.monitor.raft.treatment import Fate, ForgedMessage, Treatment, parse_treatment
+from raftmon.monitor.raft.treatment import Fate, ForgedMessage, RuleEffect, Treatment, parse_treatment
 from raftmon.setup.errors import InputError, RaftmonError
 
 if TYPE_CHECKING:  # the compiled version has C types of some of these names
@@ -42,14 +39,24 @@ _TRANSACTION = 50_000  # messages per transaction if there are no readers
 
 KEPT_VALUE = 256
 _LARGEST = (1 << 63) - 1  # SQLite's limit. A larger number, as in a forged message, is stored as this one
-MOST_TIMES = 16  # the same entry is written; a leader may send the same thousand entries a thousand times
-MAX_SENT = 40_000
+MAX_REMEMBERED = 40_000  # entries. One that is sent again after so many others is stored again
+_SEQUENCE_BITS = 32
 _ROWS_PER_INSERT = 32  # older versions of SQLite allow 999 parameters
 # SQLite binds NaN as NULL. For None, as for a bool, Python's sqlite3 first searches for an adapter, which is slow.
 _NULL = math.nan
-_UPDATE_FATE = (
-    "UPDATE messages SET verdict = ?, action = ?, delivered = ?, arrival = ?, late_ns = ?, copies_ns = ? WHERE id = ?"
+_UPDATE_FATE = """
+    UPDATE messages SET verdict = ?, action = ?, rules = ?, delivered = ?, arrival = ?, late_ns = ?, copies_ns = ?
+    WHERE id = ?
+"""
+_COPIED = {field.stored_name: field.attribute for field in RECORDED_FIELDS if field.attribute}
+_read_copied = attrgetter(*_COPIED.values())
+_COMPUTED = (
+    "id, entries, first_index, last_index, reject, context, snapshot_index, snapshot_term, channel, verdict, "
+    "delivered, action, rules"
 )
+
+_Run = tuple[int, int, int]
+"""Entries of a message with consecutive numbers: the first one's position and number, and the last one's number."""
 
 
 def _clamp_integer(item: Any) -> Any:
@@ -65,18 +72,15 @@ def _execute(connection: sqlite3.Connection, statement: str, values: Sequence[An
 
 
 class _RowBatch:
-    """Inserts rows into a table, many with one statement, which halves their cost. Methods raise sqlite3.Error.
+    """Inserts rows into a table, many with one statement, which halves their cost. Methods raise sqlite3.Error."""
 
-    A row has the table's first ``width`` columns. The ``unset`` columns after them are NULL.
-    """
-
-    def __init__(self, connection: sqlite3.Connection, table: str, width: int, unset: int = 0) -> None:
+    def __init__(self, connection: sqlite3.Connection, table: str, columns: str) -> None:
         self._connection = connection
-        self._width = width
+        self._width = columns.count(",") + 1
         self._values: list[Any] = []
-        row = f"({', '.join(['?'] * width + ['NULL'] * unset)})"
+        row = f"({', '.join(['?'] * self._width)})"
         # Without OR FAIL, SQLite keeps a journal for each statement, so that it can take back its first rows.
-        self._insert_one = f"INSERT OR FAIL INTO {table} VALUES {row}"
+        self._insert_one = f"INSERT OR FAIL INTO {table} ({columns}) VALUES {row}"
         self._insert_many = self._insert_one + f", {row}" * (_ROWS_PER_INSERT - 1)
 
     def add(self, row: tuple[Any, ...]) -> None:
@@ -98,36 +102,26 @@ class _RowBatch:
 def _make_row(
     message_id: int, message: RaftMessage, treatment: Treatment | None, delivered: bool | None
 ) -> tuple[Any, ...]:
-    """Return the row for the table ``messages``."""
+    """Return the columns ``_COMPUTED`` of the table ``messages``, followed by ``_COPIED``."""
     entries = message.entries
     action = None if treatment is None else treatment.action
-    return (
+    computed = (
         message_id,
-        message.time_ns,
-        message.kind,
-        message.source,
-        message.target,
-        message.term,
-        message.log_term,
-        message.index,
-        message.commit,
         len(entries),
         entries[0].index if entries else _NULL,
         entries[-1].index if entries else _NULL,
         1 if message.reject else 0,
-        message.reject_hint,
         message.context or _NULL,
         message.snapshot_index or _NULL,
         message.snapshot_term or _NULL,
-        message.group,
         message.channel.stream,
-        message.first_packet,
-        message.last_packet,
-        message.size,
         _NULL if treatment is None else treatment.text or _NULL,
         _NULL if delivered is None else int(delivered),
         _NULL if action is None else action.value,
+        _NULL if treatment is None else treatment.rules or _NULL,
     )
+    copied: tuple[Any, ...] = _read_copied(message)
+    return computed + copied
 
 
 def _create_file(path: Path, script: str, meta: Mapping[str, Any]) -> None:
@@ -148,7 +142,7 @@ class MessageStore:
     def __init__(self, path: Path, meta: Mapping[str, Any] | None = None, *, live: bool = True) -> None:
         """Create the file, and replace an existing one. Raises InputError if it cannot be written.
 
-        If ``live``, the two indexes by time are maintained from the start. ``finish`` creates all others.
+        If ``live``, the cheap indexes are maintained from the start. ``finish`` creates all others.
         """
         try:
             # If it is not live, an incomplete file is neither read nor kept, so no journal has to reach the disk.
@@ -161,17 +155,19 @@ class MessageStore:
 
         self.path = path
         self._live = live
-        self._message_rows = _RowBatch(self._connection, "messages", width=25, unset=3)
-        self._entry_rows = _RowBatch(self._connection, "entries", width=11)
+        self._message_rows = _RowBatch(self._connection, "messages", ", ".join((_COMPUTED, *_COPIED)))
+        entry_columns = f"entry, part, message, position, {ENTRY_COLUMNS}"
+        self._entry_rows = _RowBatch(self._connection, "distinct_entries", entry_columns)
+        self._run_rows = _RowBatch(self._connection, "entry_runs", "message, position, first_entry, last_entry")
         self._in_transaction = False
         self._committed = 0  # the number of messages at the last COMMIT
         self.messages = 0
         self.waiting = 0  # messages that readers cannot see yet
-        self.entries_left_out = 0
         self._labels: set[str | None] = set()  # the sources and targets that were written
         self._effects: dict[str, str] = {}  # of operations, by name, as far as codecs report them
-        self._times_written: dict[tuple[str, int, int], int] = {}  # by an entry's (group, index, term)
-        self._exhausted_entries: tuple[Entry, ...] = ()  # the first ones of a recent message, all left out
+        self._entry_numbers: dict[tuple[Any, ...], int] = {}  # by sequence and content
+        self._next_numbers: dict[tuple[str, str], int] = {}  # by sequence, which is a group and a kind of messages
+        self._recent: dict[tuple[str, str], tuple[tuple[Entry, ...], list[_Run]]] = {}  # of the last long message
         self._queued: list[tuple[str, tuple[Any, ...]]] = []  # (SQL, parameters) for the next COMMIT
         self.ranges: dict[tuple[str, str | None], tuple[int, int]] = {}  # see ``_update_ranges``
         self.skips = False  # whether the entries that were sent to some node have a gap
@@ -219,52 +215,65 @@ class MessageStore:
         self.ranges[receiver] = first, max(last, reached)
 
     def _add_entries(self, message_id: int, message: RaftMessage) -> None:
-        """Write the rows of a message's entries, except those that were written too often."""
+        """Write the runs of a message's entries, and those entries that are new."""
         entries = message.entries
-        group = message.group
+        sequence = (message.group, message.kind)  # each has its own numbers, so that others do not break its runs
         # A leader may repeat thousands of entries with each new one. They are the same objects then (see raftpb).
-        earlier = self._exhausted_entries
-        is_repeated = earlier and entries[0] is earlier[0] and entries[: len(earlier)] == earlier
-        left_out = exhausted = len(earlier) if is_repeated else 0
+        earlier, runs = self._recent.get(sequence) or ((), [])
+        if not (earlier and entries[0] is earlier[0] and entries[0].index and entries[: len(earlier)] == earlier):
+            earlier, runs = (), []
 
-        for position in range(left_out, len(entries)):
-            entry = entries[position]
-            if entry.index:  # a proposed entry has no index yet
-                entry_key = (group, entry.index, entry.term)
-                self._times_written[entry_key] = times = self._times_written.get(entry_key, 0) + 1
-                if times > MOST_TIMES:
-                    left_out += 1
-                    if position == exhausted:
-                        exhausted += 1
-                    continue
+        for position in range(len(earlier), len(entries)):
+            number = self._number_entry(message_id, position, entries[position], sequence)
+            if runs and number % RUN_ALIGNMENT and runs[-1][1] % RUN_ALIGNMENT == 0 and runs[-1][2] == number - 1:
+                runs[-1] = (runs[-1][0], runs[-1][1], number)
+            else:
+                runs.append((position, number, number))
 
-            # An entry has one row for each of its operations.
-            for part, operation in enumerate(entry.reader(entry.type, entry.data)):
-                value = operation.value
-                if operation.effect:
-                    merge_effect(self._effects, operation.name, operation.effect)
-                row = (
-                    message_id,
-                    position,
-                    part,
-                    entry.index,
-                    entry.term,
-                    operation.name,
-                    text_of(operation.key) if operation.key else _NULL,
-                    value[:KEPT_VALUE] or _NULL,
-                    len(value),
-                    f"{operation.request_id:x}" if operation.request_id else _NULL,
-                    operation.detail or _NULL,
-                )
-                self._entry_rows.add(row)
+        for position, first, last in runs:
+            self._run_rows.add((message_id, position, first, last))
+        if len(entries) > RUN_ALIGNMENT or earlier:
+            self._recent = {sequence: (entries, runs)}
 
-        # Forget the counts of the oldest entries, to limit the memory.
-        if len(self._times_written) > MAX_SENT:
-            for entry_key in list(self._times_written)[: MAX_SENT // 2]:
-                del self._times_written[entry_key]
-        if exhausted:
-            self._exhausted_entries = entries[:exhausted]
-        self.entries_left_out += left_out
+    def _number_entry(self, message_id: int, position: int, entry: Entry, sequence: tuple[str, str]) -> int:
+        """Return an entry's number, and write it if it is new. A proposal is always new, as it has no index yet."""
+        content = (sequence, entry.index, entry.term, entry.type, hash(bytes(entry.data)))
+        number = self._entry_numbers.get(content)
+        if number is not None:
+            return number
+
+        number = self._next_numbers.get(sequence, len(self._next_numbers) << _SEQUENCE_BITS)
+        self._next_numbers[sequence] = number + 1
+        if entry.index:
+            self._entry_numbers[content] = number
+            if len(self._entry_numbers) > MAX_REMEMBERED:
+                self._entry_numbers = dict(list(self._entry_numbers.items())[MAX_REMEMBERED // 2 :])
+
+        for part, operation in enumerate(entry.reader(entry.type, entry.data)):
+            value = operation.value
+            if operation.effect:
+                merge_effect(self._effects, operation.name, operation.effect)
+            row = (
+                number,
+                part,
+                message_id,
+                position,
+                entry.index,
+                entry.term,
+                operation.name,
+                text_of(operation.key) if operation.key else _NULL,
+                value[:KEPT_VALUE] or _NULL,
+                len(value),
+                f"{operation.request_id:x}" if operation.request_id else _NULL,
+                operation.detail or _NULL,
+            )
+            self._entry_rows.add(row)
+        return number
+
+    def forget_entries(self) -> None:
+        """Store all entries again when they are next sent. Equal ones may turn out to be of different groups."""
+        self._entry_numbers.clear()
+        self._recent.clear()
 
     def _queue(self, table: str, *row: Any, statement: str = "INSERT") -> None:
         self._queued.append((f"{statement} INTO {table} VALUES ({','.join('?' * len(row))})", row))
@@ -284,6 +293,7 @@ class MessageStore:
         row = (
             treatment.text or None,
             None if action is None else action.value,
+            treatment.rules or None,
             delivered,
             None if fate is None else fate.value,
             late_ns,
@@ -296,7 +306,7 @@ class MessageStore:
     def _add_rewrite(self, message_id: int, treatment: Treatment) -> None:
         """Queue which rule has rewritten a message, if any has."""
         for step in treatment.steps:
-            if step.rule:
+            if step.rule and step.effect is RuleEffect.REWRITE:
                 self._queue("rewrites", message_id, step.rule, statement="INSERT OR REPLACE")
 
     def add_forged(self, message: ForgedMessage, time_ns: int, packet: int, delivered: bool) -> None:
@@ -384,6 +394,7 @@ class MessageStore:
                 self._begin()
             self._message_rows.flush()
             self._entry_rows.flush()
+            self._run_rows.flush()
             for statement, row in self._queued:
                 _execute(self._connection, statement, row)
             self._connection.execute("COMMIT")

@@ -6,11 +6,12 @@ import sqlite3
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any
 
-from raftmon.monitor.raft.database.reading import TABLES
+from raftmon.monitor.raft.database.schema import TABLES
 from raftmon.monitor.raft.directory import MEMBER_ID
-from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS, FilterField, expand_values
+from raftmon.monitor.raft.fields import MESSAGE_FIELDS, FilterField, expand_values
 from raftmon.monitor.raft.filters.parser import ROLES, FieldComparison, FilterParser, Hosts, decode_values
 from raftmon.monitor.raft.filters.tokens import Token
 from raftmon.setup.errors import InputError
@@ -52,19 +53,20 @@ def parse_where(
         condition = _SqlTranslator(text, fields, check_name).translate()
     except InputError as error:
         raise InputError(f"--where, {error}") from error
-    _check_sqlite_limits(condition, columns)
+    _check_sqlite_limits(condition.sql, tuple(condition.parameters), None if columns is None else tuple(columns))
     return condition
 
 
-def _check_sqlite_limits(condition: SqlCondition, columns: Iterable[str] | None) -> None:
+@lru_cache(maxsize=256)  # a test that waits for a message repeats its filter
+def _check_sqlite_limits(sql: str, parameters: tuple[str, ...], columns: tuple[str, ...] | None) -> None:
     """Raise InputError if SQLite cannot compile the condition. Its limits depend on its version and build."""
     with closing(sqlite3.connect(":memory:")) as empty:
         empty.executescript(TABLES if columns is None else f"CREATE TABLE r ({', '.join(columns)})")
         tables = "messages m JOIN channels c" if columns is None else "r"
         # The parentheses leave room for what the real query adds.
-        query = f"SELECT 1 FROM {tables} WHERE 1 AND (1 AND ({condition.sql}))"
+        query = f"SELECT 1 FROM {tables} WHERE 1 AND (1 AND ({sql}))"
         try:
-            empty.execute(query, {"start_ns": 0, **condition.parameters})
+            empty.execute(query, dict.fromkeys(("start_ns", *parameters), 0))
         except sqlite3.OperationalError as error:
             advice = "nest it less deeply, and write alternatives as in (…) or between … and …"
             raise InputError(f"--where is too complex for SQLite ({error}): {advice}") from error
@@ -140,7 +142,7 @@ class _SqlTranslator(FilterParser[str]):
         if comparison.operator.startswith("!"):
             sql = f"(NOT {sql})"  # false for NULL, unlike _negate: an entry without a key has no other key
         if self.fields[comparison.field].of_entries:
-            return f"EXISTS (SELECT 1 FROM entries e WHERE e.message = m.id AND {sql})"
+            return f"(m.entries > 0 AND EXISTS (SELECT 1 FROM entries e WHERE e.message = m.id AND {sql}))"
         return sql
 
     def _compare(self, comparison: FieldComparison, operator: str) -> str:
@@ -153,7 +155,7 @@ class _SqlTranslator(FilterParser[str]):
         values: Sequence[object] = comparison.values
         if field.type == "text":
             values = texts = decode_values(comparison.values)
-            if field.ignores_case and operator == "=":
+            if (field.ignores_case or field.is_list) and operator == "=":
                 for text in texts:
                     self._check_name(comparison.field, text, comparison.token)
         elif field.type == "bytes":
@@ -169,6 +171,9 @@ class _SqlTranslator(FilterParser[str]):
 
         if operator == "~":
             return self._either(*(f"INSTR({column}, {self._bind([value])}) > 0" for value in values))
+        if field.is_list:
+            tests = (f"INSTR('+' || {column} || '+', {self._bind([f'+{value}+'])}) > 0" for value in values)
+            return self._either(*tests)
         if operator == "=":
             return f"{column} IN ({self._bind(values)})"
         return f"{column} {operator} {self._bind(values)}"

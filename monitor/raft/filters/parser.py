@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import ClassVar, Generic, NoReturn, TypeVar
 
-from raftmon.monitor.raft.filters.fields import (
+from raftmon.monitor.raft.fields import (
     CONTEXT_BYTES,
     HEXADECIMAL,
     MESSAGE_FIELDS,

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, ClassVar, cast
 
-from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS, Value, expand_values
+from raftmon.monitor.raft.fields import MESSAGE_FIELDS, Value, expand_values
 from raftmon.monitor.raft.message import MessageHead
 from raftmon.monitor.rules.conditions import COMPARE, TESTS, Always, Match, Never, Size, leaves
 from raftmon.setup.errors import InputError

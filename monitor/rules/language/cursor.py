@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any, Generic, TypeVar
 
-from raftmon.monitor.raft.filters.fields import BYTES, TC_BYTES
+from raftmon.monitor.raft.fields import BYTES, TC_BYTES
 from raftmon.monitor.raft.filters.parser import FilterParser
 from raftmon.monitor.raft.filters.tokens import NAME, ColumnError, Token, complain, unescape
 from raftmon.monitor.rules.conditions import ROLES, Match

@@ -13,7 +13,7 @@ from raftmon.monitor.raft.database.store import MessageStore
 _CHANNEL = "INSERT INTO channels VALUES (1, 'peer', 'etcd', 'n1', 'n2', 'a:1', 'b:2')"
 _MESSAGE = (
     "INSERT INTO messages VALUES (1, {time}, 'MsgApp', 'n1', 'n2', 1, 1, 1, 1, 0, NULL, NULL, 0, 0, {context}, "
-    "NULL, NULL, 'g', 1, 1, 1, 10, NULL, 1, NULL, NULL, NULL, NULL, NULL, NULL)"
+    "NULL, NULL, 'g', 1, 1, 1, 10, NULL, 1, NULL, NULL, NULL, NULL, NULL, NULL, NULL)"
 )
 _ENDLESS = (
     "CREATE VIEW messages AS WITH RECURSIVE c(id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM c) "
@@ -29,7 +29,8 @@ _ENDLESS = (
         ([_CHANNEL, _MESSAGE.format(time="'soon'", context="NULL")], "holds a time that raftmon did not write"),
         (["DROP TABLE messages", _ENDLESS], "its messages is not raftmon's"),
         (["ALTER TABLE messages DROP COLUMN size"], "its messages is not raftmon's"),
-        (["DROP TABLE entries"], "its entries is not raftmon's"),
+        (["DROP TABLE entry_runs"], "its entry_runs is not raftmon's"),
+        (["DROP VIEW entries", _ENDLESS.replace("VIEW messages", "VIEW entries")], "its entries is not raftmon's"),
         (["UPDATE meta SET value = '{'"], "which no raftmon writes"),
     ],
 )

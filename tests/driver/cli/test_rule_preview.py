@@ -94,7 +94,7 @@ def test_values_that_the_database_cut_come_from_the_packets(capsys, tmp_path):
     database = tmp_path / "messages.sqlite"
     decode_capture(CAPTURE, database)
     with closing(sqlite3.connect(database)) as connection, connection:
-        connection.execute("UPDATE entries SET value = x'00', value_size = 1000")
+        connection.execute("UPDATE distinct_entries SET value = x'00', value_size = 1000")
     assert "entries are incomplete" in run(capsys, "--rule", "MsgApp drop", source=database)[1]
 
     shutil.copy(CAPTURE, tmp_path / "packets.pcapng")

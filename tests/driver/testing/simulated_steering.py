@@ -79,13 +79,17 @@ class ListedMessages(MessageLog):
 
     def __init__(self, messages):
         self._messages = messages
+        self._hosts = _HOSTS
         self._selections = {}
 
-    def select(self, condition, after_ns=0, group=""):
+    def select(self, condition, after_ns=0):
         seen, selection = self._selections.get(condition, (0, []))
         selection += [message for message in self._messages[seen:] if matches(condition, message)]
         self._selections[condition] = (len(self._messages), selection)
         return [message for message in selection if message.time_ns > after_ns]
+
+    def list_all(self):
+        return self._messages
 
     def catch_up(self):
         return True

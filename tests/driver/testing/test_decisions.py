@@ -30,7 +30,7 @@ def make_raft(*messages):
     def select(_condition, where=bool, **_):
         return list(filter(where, messages))
 
-    return Mock(need=need, messages=select, traits=SimpleNamespace(election_timeout_s=(0.5, 1.0)))
+    return Mock(need=need, peek=select, traits=SimpleNamespace(election_timeout_s=(0.5, 1.0)))
 
 
 @pytest.mark.parametrize(

@@ -324,6 +324,7 @@ RAFT_ROWS = {
     "monitor.deliver": Row(replay_heartbeat, returns(lambda f, delivered: delivered["to"] == f.follower)),
     "raft.expect": selects_messages("expect", check=is_from_leader),
     "raft.sent": selects_messages("sent", check=lambda f, message: message is None or is_from_leader(f, message)),
+    "raft.peek": selects_messages("peek", check=lambda f, found: [is_from_leader(f, one) for one in found]),
     "raft.messages": selects_messages("messages", check=lambda f, found: [is_from_leader(f, one) for one in found]),
     "raft.hold": selects_messages("hold", check=withholds_heartbeats),
     "raft.intercept": selects_messages("intercept", "drop", check=withholds_heartbeats),

@@ -151,3 +151,18 @@ def test_a_leader_whose_next_message_is_of_another_role_or_term_has_left_its_off
         need_in_office(raft, "n1", 5, 0)
         with pytest.raises(NotSetUp, match="lost its leadership"):
             need_in_office(raft, "n1", 5, raft.expect("MsgHeartbeat"))
+
+
+def test_messages_has_the_whole_recording_and_a_timeout_says_what_expect_has_searched():
+    with replay("1 n1->n2 MsgVote", *repeat("n1->n2 MsgHeartbeat", 4), "3 n1->n3 MsgApp") as (raft, world):
+        world.wait(bool, 2)
+        raft.allow_all()
+        assert raft.messages("MsgVote") == [raft.sent("MsgVote", after=0)]
+        assert not raft.sent("MsgVote")
+
+        with pytest.raises(NotSetUp) as timeout:
+            raft.expect("source n1 MsgVote target n2")
+    window, earlier, _, *last = str(timeout.value).splitlines()[-6:]
+    assert window.endswith("since the last only, allow_all, release or elect")
+    assert "after=0 would allow: #1 n1->n2 MsgVote" in earlier
+    assert [line.split()[0] for line in last] == ["#3", "#4", "#5"]

@@ -91,9 +91,9 @@ def test_a_monitor_that_starved_during_the_wait_is_named_in_place_of_a_trait(sta
     network.monitor = SimpleNamespace(stats=lambda: {"messages": {}, "load": load})
     network.cluster = SimpleNamespace(inner=SimpleNamespace(restarted=dict))
     network.traits = TRAITS
-    network.messages = lambda *_, after: [LEADS, STANDS]
+    network.peek = lambda *_: [LEADS, STANDS]
     network._log = SimpleNamespace(list_corrections=list)
-    network._step_ns = 0
+    network.step_ns = 0
 
     with pytest.raises(NotSetUp) as raised:
         network.need(False, "timed out")

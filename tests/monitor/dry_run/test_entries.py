@@ -3,13 +3,13 @@
 import pytest
 
 from raftmon.monitor.dry_run import entries
-from raftmon.monitor.raft.database.store import KEPT_VALUE, MOST_TIMES
+from raftmon.monitor.raft.database.store import KEPT_VALUE
 from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.monitor.rules.replay import replay
 from tests.driver.analysis.captures.made_captures import write_capture
 from tests.monitor.raft.wire import STREAM_ANSWER, Wire, chunk, entry, frame, put, raftpb, stream_request
 
-REPEATS = MOST_TIMES + 2
+REPEATS = 18
 
 
 def append(term, *values):
@@ -32,18 +32,18 @@ def list_values(source):
     return values
 
 
-def test_entries_that_were_left_out_come_from_their_stored_copies(tmp_path, monkeypatch):
+def test_repeated_entries_come_from_the_database(tmp_path, monkeypatch):
     capture = record(tmp_path, [append(2, b"a", b"b")] * REPEATS + [append(2, b"a", b"b", b"c")])
     monkeypatch.setattr(entries, "Decoder", lambda **_: pytest.fail("decoded again"))
     assert list_values(capture) == [(b"a", b"b")] * REPEATS + [(b"a", b"b", b"c")]
 
 
-def test_an_index_that_two_entries_had_comes_from_the_packets(tmp_path):
+def test_an_index_that_two_entries_had_has_each_in_its_time(tmp_path):
     capture = record(tmp_path, [append(2, b"old")] * REPEATS + [append(3, b"new")] * REPEATS)
     assert list_values(capture) == [(b"old",)] * REPEATS + [(b"new",)] * REPEATS
 
 
-def test_an_entry_that_differs_from_its_copies_comes_from_the_packets(tmp_path):
+def test_an_entry_that_differs_from_its_copies_keeps_its_own_value(tmp_path):
     capture = record(tmp_path, [append(2, b"a")] * REPEATS + [append(2, b"falsified")])
     assert list_values(capture)[-1] == (b"falsified",)
 

@@ -96,7 +96,7 @@ def test_a_record_from_another_version_or_no_record_is_refused(tmp_path: Path) -
     with pytest.raises(InputError, match="not a message database"):
         open_store(path)
     MessageStore(path, {"schema_version": 99}).flush()
-    with pytest.raises(InputError, match=r"x\.sqlite is of format 99, and this raftmon reads formats up to 4: use"):
+    with pytest.raises(InputError, match=r"x\.sqlite is of format 99, and this raftmon reads formats up to 5: use"):
         open_store(path)
     with pytest.raises(InputError, match="cannot write"):
         MessageStore(tmp_path / "no" / "folder.sqlite")
@@ -150,7 +150,7 @@ def test_numbers_beyond_63_bits_are_kept_as_the_largest(tmp_path: Path) -> None:
     assert terms == [(1 << 63) - 1, 5]
 
 
-def test_an_entry_that_is_sent_again_and_again_is_written_down_sixteen_times(tmp_path: Path) -> None:
+def test_an_entry_that_is_sent_again_and_again_is_written_down_once(tmp_path: Path) -> None:
     store = MessageStore(tmp_path / "m.sqlite")
     for number in range(20):
         store.add(message("MsgApp", index=8, entries=[(2, 9, b""), (2, 10 + number, b"")]))
@@ -158,19 +158,19 @@ def test_an_entry_that_is_sent_again_and_again_is_written_down_sixteen_times(tmp
     store.finish([], {}, [])
     count = "SELECT COUNT(*) FROM entries WHERE log_index = ?"
     reader = sqlite3.connect(tmp_path / "m.sqlite")
-    assert [reader.execute(count, (index,)).fetchone()[0] for index in (9, 10, 0)] == [16, 1, 20]
-    assert store.entries_left_out == 4
+    assert [reader.execute(count, (index,)).fetchone()[0] for index in (9, 10, 0)] == [20, 1, 20]
+    assert reader.execute(count.replace("entries", "distinct_entries"), (9,)).fetchone()[0] == 1
     last = "SELECT entries, first_index, last_index FROM messages WHERE kind = 'MsgApp' ORDER BY id DESC LIMIT 1"
     assert reader.execute(last).fetchone() == (2, 9, 29)
 
 
-def test_while_a_record_grows_only_times_are_indexed_and_in_the_end_the_rest(tmp_path: Path) -> None:
+def test_while_a_record_grows_only_cheap_indexes_exist_and_in_the_end_the_rest(tmp_path: Path) -> None:
     def indexes() -> set[str]:
         made = "SELECT name FROM sqlite_master WHERE type = 'index' AND sql IS NOT NULL"
         return {name for (name,) in sqlite3.connect(tmp_path / "m.sqlite").execute(made)}
 
     store = MessageStore(tmp_path / "m.sqlite", live=True)
-    assert indexes() == {"messages_time", "states_node"}
+    assert indexes() == {"messages_time", "states_node", "entry_runs_first"}
     store.finish([], {}, [])
     finished = indexes()
     assert finished >= {"messages_kind", "messages_link", "messages_packet", "entries_key", "entries_index"}

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS
+from raftmon.monitor.raft.fields import MESSAGE_FIELDS
 from raftmon.monitor.rules import api
 from raftmon.monitor.rules.actions import kinds
 from raftmon.monitor.rules.language import ACTIONS, CONDITIONS, ruleset_from_items, vocabulary_help

@@ -7,14 +7,20 @@ from typing import Any
 
 from raftmon.driver.analysis.messages.operations.record import OperationTrace
 from raftmon.driver.analysis.messages.reader import MessageReader
+from raftmon.monitor.raft.fields import RECORDED_FIELDS
 from raftmon.monitor.raft.treatment import Fate
 
-_NUMBERS = ("id", "term", "log_term", "index", "commit", "entries", "reject_hint", "size")
-_OPTIONAL = (
-    "context", "snapshot_index", "snapshot", "system", "verdict", "delivered", "action", "arrival", "late_ms",
-    "from_id", "to_id", "arrived_ns",
-)  # fmt: skip
-_OTHERS = {"channel": "client", "group": "", "reject": False, "packets": (0, 0), "operations": (), "copies_ms": ()}
+_DERIVED = {"packets": (0, 0), "operations": (), "copies_ms": ()} | dict.fromkeys(
+    ("snapshot", "late_ms", "from_id", "to_id", "arrived_ns")
+)
+_NO_MESSAGE = {
+    **{field.name: 0 if "NOT NULL" in field.definition else None for field in RECORDED_FIELDS if field.is_listed},
+    "id": 0,
+    "channel": "client",
+    "group": "",
+    "reject": False,
+    **_DERIVED,
+}
 
 
 def list_steps(trace: OperationTrace, reader: MessageReader) -> list[dict[str, Any]]:
@@ -24,7 +30,7 @@ def list_steps(trace: OperationTrace, reader: MessageReader) -> list[dict[str, A
     def make_step(kind: str, time_ns: int, source: str | None, target: str | None, text: str) -> dict[str, Any]:
         times = {"time_ns": time_ns, "at_s": round((time_ns - reader.zero_ns) / 1e9, 6), "zero_ns": reader.zero_ns}
         step = {"kind": kind, "from": source, "to": target, "step": text, "operation": call.index}
-        return times | step | dict.fromkeys(_NUMBERS, 0) | dict.fromkeys(_OPTIONAL) | _OTHERS
+        return _NO_MESSAGE | times | step
 
     messages = [reader.read_step(*step) for step in trace.steps]
     request = make_step("call", call.call_ns, call.client, call.node, call.describe_request())

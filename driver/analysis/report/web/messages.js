@@ -24,9 +24,10 @@ async function unpackTable(blocks) {
 
 /** Messages in the order of the recording. They are stored by column, and addressed by their position. */
 class MessageTable {
-  constructor(columns = {}, entries = {}, { count = 0, where = "", is_excerpt: isExcerpt = false } = {}) {
+  constructor(columns = {}, entries = {}, runs = {}, { count = 0, where = "", is_excerpt: isExcerpt = false } = {}) {
     this.columns = { id: [], microseconds: [], kind: [], source: [], target: [], ...columns };
-    this.entries = { message: [], key: [], ...entries };
+    this.entries = { entry: [], key: [], ...entries };
+    this.runs = { message: [], ...runs };
     this.length = this.columns.id.length;
     this.count = count; // includes those that the page has no room for
     this.where = where;
@@ -35,7 +36,8 @@ class MessageTable {
 
   static async unpack(packed) {
     if (!packed) return new MessageTable();
-    return new MessageTable(await unpackTable(packed.messages), await unpackTable(packed.entries), packed);
+    const tables = await Promise.all([packed.messages, packed.entries, packed.runs].map(unpackTable));
+    return new MessageTable(...tables, packed);
   }
 
   getTime(position) {
@@ -55,7 +57,7 @@ class MessageTable {
       term: c.term[n], index: c.log_index[n], logTerm: c.log_term[n], commit: c.commit_index[n], entries: c.entries[n],
       first: c.first_index[n], last: c.last_index[n], reject: c.reject[n], hint: c.reject_hint[n], context: c.context[n],
       snapshot: c.snapshot[n], snapshotTerm: c.snapshot_term[n], group: c.grp[n], stream: c.stream[n], size: c.size[n],
-      firstPacket: c.first_packet[n], packet: c.last_packet[n], verdict: c.verdict[n], arrival: c.arrival[n],
+      firstPacket: c.first_packet[n], packet: c.last_packet[n], verdict: c.verdict[n], rule: c.rules[n], arrival: c.arrival[n],
       lateMs: c.late_ms[n], copies: c.copies?.[n], how: treatment(c.action[n], c.delivered[n]),
     };
   }
@@ -66,18 +68,22 @@ class MessageTable {
 
   /** The operations in the entries of a message: {index, term, text}. */
   readOperations(id) {
-    const { message, index, term, text } = this.entries;
+    const { entry, index, term, text } = this.entries;
+    const { message, first_entry: first, last_entry: last } = this.runs;
     const operations = [];
-    for (let n = Axis.lowerBound(message, (each) => each, id); message[n] === id; n++)
-      operations.push({ index: index[n], term: term[n], text: text[n] });
+    for (let run = Axis.lowerBound(message, (each) => each, id); message[run] === id; run++)
+      for (let n = Axis.lowerBound(entry, (each) => each, first[run]); entry[n] <= last[run]; n++)
+        operations.push({ index: index[n], term: term[n], text: text[n] });
     return operations;
   }
 
   /** The ids of the messages that carry a key. If no key equals the text, it matches any part of a key. */
   findKey(text) {
-    const { message, key } = this.entries;
+    const { entry, key } = this.entries;
+    const { message, first_entry: first, last_entry: last } = this.runs;
     const isExact = key.includes(text);
-    return new Set(message.filter((_, n) => (isExact ? key[n] === text : key[n]?.includes(text))));
+    const found = entry.filter((_, n) => (isExact ? key[n] === text : key[n]?.includes(text)));
+    return new Set(message.filter((_, run) => found[Axis.lowerBound(found, (each) => each, first[run])] <= last[run]));
   }
 
   /** The positions of the messages that match all given conditions. `ids` is a Set. */

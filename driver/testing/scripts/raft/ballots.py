@@ -52,7 +52,7 @@ def await_response(raft: TestRaft, request: Message, released_ns: int = 0) -> Ba
 
 
 def _list_earlier_requests(raft: TestRaft, ballot: Ballot) -> list[Message]:
-    return raft.messages(f"source {ballot.request.target} {ASKS}", lambda own: own.time_ns < ballot.arrived_ns, after=0)
+    return raft.peek(f"source {ballot.request.target} {ASKS}", lambda own: own.time_ns < ballot.arrived_ns)
 
 
 def _had_left_term(raft: TestRaft, ballot: Ballot) -> bool:
@@ -119,7 +119,7 @@ def announcements(raft: TestRaft, leader: str, behind: str) -> str:
     With an entry of the new term, it would refuse every request of that term for the candidate's log.
     """
     # A server may have appended entries of its own since ``raft.index``.
-    end = max([raft.index, *(request.index for request in raft.messages(f"source {behind} {ASKS}", after=0))])
+    end = max([raft.index, *(request.index for request in raft.peek(f"source {behind} {ASKS}"))])
     refused = f"{leader}->{behind} (MsgHeartbeat or MsgApp index > {end})"
     return f"({refused} or {behind}->{leader} {FOLLOWS})" if raft.traits.check_quorum else refused
 

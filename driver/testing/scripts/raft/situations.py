@@ -130,7 +130,7 @@ def commit_in_new_term(raft: TestRaft, leader: str, *followers: str, key: str | 
     appends = f"source {leader} MsgApp term >= {term}"
     raft.expect(appends)  # a faulty leader acknowledges first
     raft.catch_up()
-    return max(raft.messages(appends), key=lambda append: (append.term, append.last_index))
+    return max(raft.peek(appends, after=raft.step_ns), key=lambda append: (append.term, append.last_index))
 
 
 def take_over(raft: TestRaft, node: str, leader: str, *voters: str, also: Sequence[str] = ()) -> int:
@@ -191,7 +191,7 @@ def outrun_leader(raft: TestRaft, node: str, *loyal: str, also: Sequence[str] = 
 def heard_leader_until(raft: TestRaft, node: str, moment: Message, seconds: float) -> bool:
     """Whether a node responded to its leader during ``seconds`` before a message, without a pause near its timeout."""
     since_ns = moment.time_ns - int(seconds * NS_PER_S)
-    responses = raft.messages(f"{node}->{raft.leader} {FOLLOWS}", accepted, after=since_ns)
+    responses = raft.peek(f"{node}->{raft.leader} {FOLLOWS}", accepted, after=since_ns)
     times = [since_ns, *(response.time_ns for response in responses if response.id < moment.id), moment.time_ns]
     longest_pause_ns = max(later - earlier for earlier, later in itertools.pairwise(times))
     return longest_pause_ns < raft.traits.election_timeout_s[0] * NS_PER_S / 2
@@ -235,7 +235,8 @@ def find_victory(raft: TestRaft, candidate: str, term: int) -> Message | None:
     raft.sent(leads, within_s=raft.quiet_s)
     next_election = f"source {candidate} (MsgPreVote or MsgVote term > {term})"
     raft.until(
-        lambda: raft.messages(leads) or raft.messages(next_election, after=began_ns), f"{candidate} to end its election"
+        lambda: raft.peek(leads, after=raft.step_ns) or raft.peek(next_election, after=began_ns),
+        f"{candidate} to end its election",
     )
     return raft.sent(leads)
 

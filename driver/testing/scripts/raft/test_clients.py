@@ -34,7 +34,7 @@ def test_forwarded_write_appended_once(raft: TestRaft) -> None:
         raft.need(write.succeeded(raft.patience_s), f"the write through {node} failed: {write.error}")
         raft.write(leader)  # a copy would be in the log before this write
         raft.catch_up()
-        appends = raft.messages(f'source {leader} MsgApp key has "{write.key}"')
+        appends = raft.peek(f'source {leader} MsgApp key has "{write.key}"', after=raft.step_ns)
         return _count_entries(appends, write.key), appends
 
     usual, _ = find_appends(leader)

@@ -227,7 +227,7 @@ def test_old_ack_not_counted(raft: TestRaft) -> None:
         raft.release(late)
     situations.need_in_office(raft, leader, term, raft.now())
 
-    inherited = raft.messages(f"source {leader} MsgVote", after=append)[0].index
+    inherited = raft.peek(f"source {leader} MsgVote", after=append)[0].index
     commits = f"source {leader} {LEADS} commit > {inherited}"
     if commit := raft.sent(commits, after=append, within_s=raft.quiet_s):
         counted = next((each for each in stale_acks if each.index >= commit.commit), old_ack)
@@ -341,7 +341,7 @@ def _has_ended_with_term(raft: TestRaft, write: Proposal, first: Proposal) -> bo
     """Whether a write ended because its node stepped down or lost the entry, and not by a timeout."""
     if write is not first and write.duration_s > first.duration_s - _GAP_S / 2:
         return False
-    led = raft.messages(f"source {raft.leader} {LEADS} term = {raft.term}", after=0)[-1]
+    led = raft.peek(f"source {raft.leader} {LEADS} term = {raft.term}")[-1]
     repair = raft.expect(f"target {raft.leader} MsgApp term > {raft.term}", delivered, after=0)
     timeouts_later = (write.ended_ns - led.time_ns) / situations.NS_PER_S / raft.traits.election_timeout_s[0]
     return -0.5 < timeouts_later < 1 or write.ended_ns > repair.time_ns

@@ -113,8 +113,8 @@ def _end_without_sync(raft: TestRaft) -> None:
 
 def _is_blocked(raft: TestRaft, follower: str, snapshot: Message) -> bool:
     """Whether a follower has stopped responding to its leader since a snapshot."""
-    latest = [snapshot, *raft.messages(f"source {follower} {FOLLOWS}", after=snapshot)][-1]
-    return len(raft.messages(f"target {follower} {LEADS}", delivered, after=latest)) >= _UNANSWERED
+    latest = [snapshot, *raft.peek(f"source {follower} {FOLLOWS}", after=snapshot)][-1]
+    return len(raft.peek(f"target {follower} {LEADS}", delivered, after=latest)) >= _UNANSWERED
 
 
 @pytest.mark.cluster(
@@ -141,7 +141,10 @@ def test_timeout_now_during_snapshot(raft: TestRaft) -> None:
             syncs = count_syncs()
             return syncs > _SYNCS_OF_DOWNLOAD or (syncs > 0 and _is_blocked(raft, follower, snapshot))
 
-        raft.until(lambda: has_reached_raft() or raft.messages(acks, accepted), f"{follower} to install a snapshot")
+        raft.until(
+            lambda: has_reached_raft() or raft.peek(acks, accepted, after=raft.step_ns),
+            f"{follower} to install a snapshot",
+        )
         if not count_syncs():
             _end_without_sync(raft)
         raft.release(late)
@@ -178,7 +181,10 @@ def _crash_in_sync(raft: TestRaft, follower: str, number: int) -> bool:
     acks = f"source {follower} MsgAppResp index > {raft.index}"
     with _slow_syncs(raft, follower, _CRASH_WINDOW_S) as count_syncs:
         allow_snapshot(raft, follower)
-        raft.until(lambda: count_syncs() >= number or raft.messages(acks, accepted), f"{follower} to store a snapshot")
+        raft.until(
+            lambda: count_syncs() >= number or raft.peek(acks, accepted, after=raft.step_ns),
+            f"{follower} to store a snapshot",
+        )
         if count_syncs() < number:
             return False
         _kill(raft, follower)

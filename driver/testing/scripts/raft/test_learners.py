@@ -69,7 +69,9 @@ def test_learner_does_not_stand(raft: TestRaft) -> None:
     voter = raft.nodes[1]
     raft.only()
     requests = f"{voter}->{raft.leader} {ASKS}"
-    last = raft.until(lambda: raft.messages(requests)[_ELECTIONS - 1 :], f"{_ELECTIONS} elections of {voter}")[0]
+    last = raft.until(
+        lambda: raft.peek(requests, after=raft.step_ns)[_ELECTIONS - 1 :], f"{_ELECTIONS} elections of {voter}"
+    )[0]
 
     if request := raft.sent(f"source {learner} {ASKS}"):
         raft.broken(f"the learner {learner} started an election", request)

@@ -122,7 +122,7 @@ def test_term_of_append_is_durable(raft: TestRaft) -> None:
     arrived = raft.expect(appends, delivered, after=began_ns)
 
     def has_responded() -> bool:
-        terms = [response.term for response in raft.messages(f"source {follower} {FOLLOWS}", after=arrived)]
+        terms = [response.term for response in raft.peek(f"source {follower} {FOLLOWS}", after=arrived)]
         return len(terms) >= _ENOUGH_RESPONSES or max(terms, default=0) >= term
 
     raft.until(has_responded, f"{follower} to respond to its leader")
@@ -184,7 +184,7 @@ def _check_vote(raft: TestRaft, rivals: Rivals) -> None:
         _first_request(raft, voter, fault)
         # Some nodes notice a dead connection only when they send. The second message is on a new one.
         started_ns = raft.cluster.inner.restarted()[voter]
-        raft.within(lambda: len(raft.messages(f"{second}->{voter} {ASKS}", after=started_ns)) > 1, raft.patience_s)
+        raft.within(lambda: len(raft.peek(f"{second}->{voter} {ASKS}", after=started_ns)) > 1, raft.patience_s)
     elif raft.has_calls:  # the candidate dials for its request
         raft.wait_started(voter)
     else:  # the request must arrive after the voter has its connections, and before its timer starts the next term
@@ -192,7 +192,7 @@ def _check_vote(raft: TestRaft, rivals: Rivals) -> None:
         started_ns = raft.now()
         shortest_s = raft.traits.election_timeout_s[0]
         wait_s = max(shortest_s / 4, shortest_s - _RELEASE_S)
-        raft.within(lambda: raft.messages(f"{second}->{voter} MsgVote", after=started_ns), wait_s)
+        raft.within(lambda: raft.peek(f"{second}->{voter} MsgVote", after=started_ns), wait_s)
 
     voted = f"{voter} voted for {first} in term {rivals.term}, had a {fault}"
     check_refused(raft, rivals.ask(second), voted, vote.response)
@@ -245,7 +245,7 @@ def test_truncation_is_durable(raft: TestRaft) -> None:
     if end.log_term <= raft.term:
         state = f"ends in term {end.log_term} again" if end.log_term else "is empty"
         raft.broken(f"the log of {follower} {state} after a {fault}", ack, end)
-    last_sent = max(sent.last_index for sent in raft.messages(f"target {follower} MsgApp term > {raft.term}", after=0))
+    last_sent = max(sent.last_index for sent in raft.peek(f"target {follower} MsgApp term > {raft.term}"))
     if end.index > last_sent:
         raft.broken(f"{follower} was sent entries up to {last_sent}, and has {end.index} after a {fault}", ack, end)
     raft.kept(f"the log of {follower} ends with the new leader's entries after a {fault}", ack, end)

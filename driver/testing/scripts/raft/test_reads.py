@@ -196,7 +196,10 @@ def _read_with_late_responses(raft: TestRaft, *, earlier_read_waits: bool) -> No
     # The read must arrive before the responses. One that waits behind an earlier read causes no message.
     if raft.variant.reads_asked and not earlier_read_waits:
         confirmation = f"source {old} MsgHeartbeat"
-        raft.until(lambda: read.duration_s or raft.messages(confirmation, _is_for_read), f"{old} to confirm a read")
+        raft.until(
+            lambda: read.duration_s or raft.peek(confirmation, _is_for_read, after=raft.step_ns),
+            f"{old} to confirm a read",
+        )
     else:
         read.succeeded(raft.traits.election_timeout_s[0] / 5)
     if read.error and not raft.variant.reads_asked:
@@ -309,8 +312,8 @@ def test_old_leader_relays_read(raft: TestRaft) -> None:
     relays = f"target {leader} MsgReadIndex"
 
     def is_decided() -> bool:
-        has_waited = len(raft.messages(f"source {old} {FOLLOWS}")) >= _RESPONSES_WITHOUT_RELAY
-        return has_waited or bool(raft.messages(f"({relays}) or (source {old} {ASKS})"))
+        has_waited = len(raft.peek(f"source {old} {FOLLOWS}", after=raft.step_ns)) >= _RESPONSES_WITHOUT_RELAY
+        return has_waited or bool(raft.peek(f"({relays}) or (source {old} {ASKS})", after=raft.step_ns))
 
     with explain_failure(f"{old} got a request for a read index while it followed {leader}", request):
         raft.until(is_decided, f"{old} to relay a request")

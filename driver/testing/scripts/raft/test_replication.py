@@ -81,7 +81,7 @@ def test_conflict_truncated(raft: TestRaft) -> None:
         ack = raft.expect(f"{acks} index >= {orphans.first}", accepted)
 
     (end,) = raft.stand(follower)
-    last_sent = max(sent.last_index for sent in raft.messages(f"source {leader} MsgApp term > {raft.term}", after=0))
+    last_sent = max(sent.last_index for sent in raft.peek(f"source {leader} MsgApp term > {raft.term}"))
     if end.log_term <= raft.term or end.index > last_sent:
         raft.broken(f"{follower} kept entries of term {raft.term} that conflict with its leader's", append, ack, end)
     raft.kept(f"{follower} replaced its entries {orphans.first}..{orphans.last}", append, ack, end)
@@ -128,7 +128,7 @@ def _check_log_stays(raft: TestRaft, late: str, ack: Message, what: str, *, resp
     raft.within(lambda: _find_late_response(raft, ack, response_kinds, released_ns), raft.quiet_s)
 
     (end,) = raft.stand(follower)
-    last_sent = max(append.last_index for append in raft.messages(f"target {follower} MsgApp", after=0))
+    last_sent = max(append.last_index for append in raft.peek(f"target {follower} MsgApp"))
     if not ack.index <= end.index <= last_sent:
         raft.broken(f"{follower} acknowledged {ack.index}, and its log ends at {end.index} after {what}", ack, end)
     raft.need(not raft.sent(f"{responses} term > {raft.term}", after=released_ns), f"{follower} had left the term")
@@ -144,9 +144,9 @@ def _find_late_response(raft: TestRaft, ack: Message, kinds: str, released_ns: i
 
     # Some followers respond with the end of their log. Then only a surplus response can belong to the late message.
     responses = f"{ack.source}->{ack.target} {FOLLOWS}"
-    arrived = raft.messages(f"{ack.target}->{ack.source} {LEADS}", delivered, after=0)
+    arrived = raft.peek(f"{ack.target}->{ack.source} {LEADS}", delivered)
     appends = [append for append in arrived if max(append.index, append.last_index) >= ack.index]
-    if appends and len(raft.messages(f"{responses} (reject or index >= {ack.index})", after=appends[0])) > len(appends):
+    if appends and len(raft.peek(f"{responses} (reject or index >= {ack.index})", after=appends[0])) > len(appends):
         return raft.sent(responses, after=released_ns)
     return None
 
@@ -212,7 +212,7 @@ def _check_catches_up(raft: TestRaft, leader: str, follower: str, index: int) ->
         raft.kept(f"{follower} caught up to entry {index}", raft.sent(acks, rejected), ack)
         return
 
-    responses = raft.messages(f"{follower}->{leader} {FOLLOWS}", delivered)
+    responses = raft.peek(f"{follower}->{leader} {FOLLOWS}", delivered, after=raft.step_ns)
     raft.need(len(responses) >= _MANY_RESPONSES, f"{follower} hardly responded")
     raft.need(not raft.sent(ASKS, after=responses[len(responses) // 2]), "an election intervened")
     raft.broken(f"{follower} lacks entry {index} after {len(responses)} responses to {leader}", responses[-1])

@@ -53,7 +53,7 @@ def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
     if stood is None:
         if not raft.sent(f"source {leader} {LEADS}", after=raft.now(), within_s=raft.quiet_s):
             _report_missing_timer(raft, response, ahead)
-        responses = raft.messages(later_terms, delivered)
+        responses = raft.peek(later_terms, delivered, after=raft.step_ns)
         raft.need(len(responses) >= _MANY_MESSAGES, f"{leader} is neither leader nor candidate")
         raft.broken(f"{leader} still leads term {raft.term} after {len(responses)} responses of a later one", response)
     raft.kept(f"{leader} left term {raft.term} at a response of term {response.term}", request, response, stood)
@@ -62,7 +62,7 @@ def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
 def _report_missing_timer(raft: TestRaft, response: Message, rival: str) -> NoReturn:
     """End the test for a leader that has been silent since a response. A rival's elections show how long that is."""
     leader = raft.leader
-    elections = list_elections(raft.messages(f"{rival}->{leader} {ASKS}", after=response))
+    elections = list_elections(raft.peek(f"{rival}->{leader} {ASKS}", after=response))
     raft.need(len(elections) >= _MANY_ELECTIONS, f"{leader} is neither leader nor candidate")
 
     raft.allow_all()
@@ -74,10 +74,10 @@ def _report_missing_timer(raft: TestRaft, response: Message, rival: str) -> NoRe
 
 def _ignores_leader(raft: TestRaft, node: str) -> bool:
     """Whether a node that runs has responded to none of many messages of the leader."""
-    arrived = raft.messages(f"{raft.leader}->{node} {LEADS}", delivered)
-    if len(arrived) < _MANY_MESSAGES or raft.messages(f"source {node} {FOLLOWS}"):
+    arrived = raft.peek(f"{raft.leader}->{node} {LEADS}", delivered, after=raft.step_ns)
+    if len(arrived) < _MANY_MESSAGES or raft.peek(f"source {node} {FOLLOWS}", after=raft.step_ns):
         return False
-    return bool(raft.messages(f"source {node} {ASKS}", after=arrived[_MANY_MESSAGES - 1]))
+    return bool(raft.peek(f"source {node} {ASKS}", after=arrived[_MANY_MESSAGES - 1]))
 
 
 def test_leader_follows_later_leader(raft: TestRaft) -> None:
@@ -121,14 +121,14 @@ def _check_follows_in_own_term(raft: TestRaft) -> None:
 
     shortest_s, longest_s = raft.traits.election_timeout_s
     again = raft.sent(f"source {candidate} MsgVote term > {term}", after=own, within_s=longest_s + raft.quiet_s)
-    responses = raft.messages(f"{candidate}->{winner} {FOLLOWS} term <= {term}")
+    responses = raft.peek(f"{candidate}->{winner} {FOLLOWS} term <= {term}", after=raft.step_ns)
     raft.need(responses, f"{candidate} did not respond to {winner} in term {term}")
     if again is None:
         return
 
     # Its timer may have expired as the last message arrived, but the one before must have reset it.
     since_ns = again.time_ns - int(situations.SURE_SHARE * shortest_s * situations.NS_PER_S)
-    recent = raft.messages(f"{winner}->{candidate} {LEADS} term = {term}", delivered, after=since_ns)
+    recent = raft.peek(f"{winner}->{candidate} {LEADS} term = {term}", delivered, after=since_ns)
     answers = [response for response in responses if recent and recent[0].id < response.id < again.id]
     is_certain = len(answers) > 1 and answers[-1].time_ns - answers[0].time_ns > _RACE_NS
     raft.need(is_certain, f"{candidate} left term {term} before it had heard enough of {winner}")
@@ -146,12 +146,14 @@ def _check_follows(raft: TestRaft, node: str, leader: str, term: int) -> None:
 
     # A node that was only slow responds to all messages in the end.
     def count_ignored() -> int:
-        return len(raft.messages(requests, delivered)) - len(raft.messages(responses))
+        return len(raft.peek(requests, delivered, after=raft.step_ns)) - len(raft.peek(responses, after=raft.step_ns))
 
-    own = raft.messages(f"source {node} ({ASKS} or {LEADS})", after=first)
+    own = raft.peek(f"source {node} ({ASKS} or {LEADS})", after=first)
     if own and not raft.within(lambda: count_ignored() < _IGNORED_MESSAGES, raft.patience_s):
         raft.need(raft.newest_term() == term, f"the term of {leader} ended too early")
-        heard_before = [request for request in raft.messages(requests, delivered) if request.id < own[-1].id]
+        heard_before = [
+            request for request in raft.peek(requests, delivered, after=raft.step_ns) if request.id < own[-1].id
+        ]
         if len(heard_before) >= _IGNORED_MESSAGES:
             raft.broken(f"{node} ignored {count_ignored()} messages from the leader of term {term}", first, own[-1])
 
@@ -247,7 +249,7 @@ def test_old_vote_not_counted(raft: TestRaft) -> None:
 
     raft.only(pre_votes(candidate, third))
     raft.catch_up()
-    last_asked = raft.messages(f"{candidate}->{voter} MsgVote", delivered, after=0)[-1]
+    last_asked = raft.peek(f"{candidate}->{voter} MsgVote", delivered)[-1]
     again = raft.expect(f"source {candidate} MsgVote term > {last_asked.term}")
     raft.release(late)
 

@@ -89,7 +89,7 @@ def _besiege_leader(raft: TestRaft) -> None:
 
 
 def _list_ballots(raft: TestRaft, voter: str) -> list[Stimulus]:
-    exchanges = pair_exchanges(raft.messages(f"target {voter} MsgVote or source {voter} MsgVoteResp"))
+    exchanges = pair_exchanges(raft.peek(f"target {voter} MsgVote or source {voter} MsgVoteResp", after=raft.step_ns))
     return [Stimulus(each.request, each.response) for each in exchanges if each.response is not None]
 
 
@@ -137,7 +137,7 @@ def test_candidacy_resets_timer(raft: TestRaft) -> None:
     first_s = (raft.expect(f"source {candidate} {ASKS}").time_ns - silent_ns) / NS_PER_S
 
     def collect() -> list[Message] | None:
-        elections = list_elections(raft.messages(f"{candidate}->{third} MsgVote"))
+        elections = list_elections(raft.peek(f"{candidate}->{third} MsgVote", after=raft.step_ns))
         return elections if len(elections) > _MEASURED_TIMEOUTS else None
 
     elections = raft.until(collect, f"several elections of {candidate}")
@@ -173,12 +173,12 @@ def test_refused_append_resets_timer(raft: TestRaft) -> None:
 
         watched_s = 2 * timeouts.usual_ns / NS_PER_S
         election = raft.sent(f"source {follower} {ASKS}", after=first, within_s=watched_s)
-        refusals = raft.messages(responses, rejected)
+        refusals = raft.peek(responses, rejected, after=raft.step_ns)
         if election is None and measure_span_s(refusals) > watched_s / 2:
             raft.kept(f"{follower} started no election for {watched_s:.1f} s while it refused appends", *refusals[-1:])
             return
 
-        requests = raft.messages(appends, delivered)
+        requests = raft.peek(appends, delivered, after=raft.step_ns)
         stimuli = [Stimulus(*pair) for pair in zip(requests, refusals, strict=False)]
         early += timeouts.find_early(stimuli, [election] if election else [])
         if len(early) >= _EARLY_TO_KEEP:
@@ -286,7 +286,7 @@ def test_old_leader_keeps_timer(raft: TestRaft) -> None:
         raft.only(requests, *(replication(leader, node) for node in loyal))
 
     def list_requests() -> list[Stimulus]:
-        if not raft.messages(requests, after=raft.now() - int(_SILENT_TIMEOUTS * timeouts.usual_ns)):
+        if not raft.peek(requests, after=raft.now() - int(_SILENT_TIMEOUTS * timeouts.usual_ns)):
             grant_later_term()
         return watch.list_outdated(requests)
 
@@ -310,9 +310,9 @@ class _TimerWatch:
         """Return the requests that arrived after the node had voted in their term, or had entered a later one."""
         raft = self._raft
         own = [each for each in list_role_changes(raft, self._node) if each.kind != "MsgPreVote"]
-        responses = raft.messages(f"source {self._node} (MsgVoteResp or {FOLLOWS})", after=self._began_ns)
+        responses = raft.peek(f"source {self._node} (MsgVoteResp or {FOLLOWS})", after=self._began_ns)
         stimuli = []
-        for request in raft.messages(requests, delivered, after=self._began_ns):
+        for request in raft.peek(requests, delivered, after=self._began_ns):
             term = max((each.term for each in own if each.time_ns < request.time_ns), default=0)
             if term > request.term or (term == request.term and request.kind == "MsgVote"):
                 due_ns = request.time_ns + self._timeouts.usual_ns

@@ -58,7 +58,7 @@ def test_idle_leader_sends_heartbeats(raft: TestRaft) -> None:
             return
         raft.settle()
 
-    raft.need(not raft.messages("MsgHeartbeat", after=began_ns), "the heartbeats were late")
+    raft.need(not raft.peek("MsgHeartbeat", after=began_ns), "the heartbeats were late")
     raft.broken(f"{_SILENT_TERMS} times, an idle leader was silent until a node started an election", message)
 
 
@@ -71,12 +71,12 @@ def test_heartbeats_keep_peace(raft: TestRaft) -> None:
     watched_s = 3 * longest_s
     time.sleep(watched_s)
     raft.catch_up()
-    for request in raft.messages(ASKS):
+    for request in raft.peek(ASKS, after=raft.step_ns):
         if request.source != leader and heard_leader_until(raft, request.source, request, shortest_s):
             raft.broken(f"{request.source} started an election while it was responding to {leader}", request)
 
-    raft.need(not raft.messages(ASKS), f"the heartbeats of {leader} were late or missing")
-    heartbeats = raft.messages(f"source {leader} {LEADS}")
+    raft.need(not raft.peek(ASKS, after=raft.step_ns), f"the heartbeats of {leader} were late or missing")
+    heartbeats = raft.peek(f"source {leader} {LEADS}", after=raft.step_ns)
     raft.need(heartbeats, f"{leader} sent no heartbeat")
     raft.kept(f"no election in {watched_s:.1f} s with {len(heartbeats)} heartbeats", heartbeats[-1])
 
@@ -126,7 +126,7 @@ def test_timeouts_are_random(raft: TestRaft) -> None:
     for node in suspects:
         # The range may be much narrower than the adapter declares, and so many measurements can show that.
         if _is_one_value(measured[node]):
-            evidence = raft.messages(f"{node}->{raft.cluster.others(node)[0]} {ASKS}")[:2]
+            evidence = raft.peek(f"{node}->{raft.cluster.others(node)[0]} {ASKS}", after=raft.step_ns)[:2]
             count = len(measured[node])
             median_s = statistics.median(measured[node])
             raft.broken(f"nearly all of {count} election timeouts of {node} were {median_s:.2f} s", *evidence)
@@ -136,7 +136,7 @@ def test_timeouts_are_random(raft: TestRaft) -> None:
             raise NotSetUp(f"the election timeouts of {node} differ so little that a busy machine could be the cause")
 
     ranges = [f"{node} {timeouts_s[0]:.2f} to {timeouts_s[-1]:.2f} s" for node, timeouts_s in measured.items()]
-    evidence = raft.messages(f"{raft.leader}->{raft.nodes[1]} {ASKS}")[:2]
+    evidence = raft.peek(f"{raft.leader}->{raft.nodes[1]} {ASKS}", after=raft.step_ns)[:2]
     raft.kept(f"the election timeouts of each node differ: {', '.join(ranges)}", *evidence)
 
 
@@ -222,13 +222,13 @@ def test_leaderless_node_answers(raft: TestRaft) -> None:
     )
 
     def is_decided() -> bool:
-        messages = period.select(raft.messages(ANY))
+        messages = period.select(raft.peek(ANY, after=raft.step_ns))
         for stall in Elections(messages, period).find_voter_lapses():
             raft.broken(stall.sentence, *stall.evidence)
         return _answers_all(raft, pair_exchanges(messages))
 
     raft.need(raft.within(is_decided, 2 * raft.patience_s), "some requests got no response, but too few to be sure")
-    responses = raft.messages("MsgPreVoteResp")
+    responses = raft.peek("MsgPreVoteResp", after=raft.step_ns)
     raft.kept(f"each node answered {MOST_LAPSES} rounds of each other one between its own rounds", responses[-1])
 
 
@@ -271,11 +271,11 @@ def test_pre_vote_keeps_timer(raft: TestRaft, answer: str) -> None:
 def _count_own_rounds(raft: TestRaft, voter: str, answer: str) -> int:
     """Return how often a node stood since its first response. The rule is broken if it only responds for too long."""
     shortest_s, longest_s = raft.traits.election_timeout_s
-    responses = raft.messages(f"source {voter} MsgPreVoteResp")
+    responses = raft.peek(f"source {voter} MsgPreVoteResp", after=raft.step_ns)
     if not responses:
         return 0
     gap_ns = ROUND_GAP * shortest_s * NS_PER_S
-    rounds = thin_out(raft.messages(f"source {voter} {ASKS}", after=responses[0]), gap_ns)
+    rounds = thin_out(raft.peek(f"source {voter} {ASKS}", after=responses[0]), gap_ns)
 
     since_ns = rounds[-1].time_ns if rounds else 0
     meanwhile = thin_out((response for response in responses if response.time_ns > since_ns), gap_ns)

@@ -239,7 +239,7 @@ def test_request_names_last_entry(raft: TestRaft) -> None:
     # In the second election, the candidate's previous term is no longer that of its last entry.
     raft.only(pre_votes(candidate, third))
     request = raft.expect(f"source {candidate} MsgVote term >= {raft.advance_term(write.append.term, 2)}")
-    last_sent = max(append.last_index for append in raft.messages(f"target {candidate} MsgApp", after=0))
+    last_sent = max(append.last_index for append in raft.peek(f"target {candidate} MsgApp"))
 
     named = f"entry {request.index} of term {request.log_term}"
     if not write.index <= request.index <= last_sent or request.log_term != write.append.term:
@@ -295,9 +295,9 @@ def test_pre_vote_of_lagging_voter_counts(raft: TestRaft) -> None:
     )
 
     def find_next_election() -> list[Message]:
-        for stall in Elections(period.select(raft.messages(ANY)), period).find_unused_majorities():
+        for stall in Elections(period.select(raft.peek(ANY, after=raft.step_ns)), period).find_unused_majorities():
             raft.broken(f"after {voter} had missed term {lost.term}, {stall.sentence}", *stall.evidence)
-        return raft.messages(f"source {candidate} MsgVote term > {lost.term}")
+        return raft.peek(f"source {candidate} MsgVote term > {lost.term}", after=raft.step_ns)
 
     request = raft.until(find_next_election, f"{candidate} to start another election")[0]
     grant = raft.sent(f"{voter}->{candidate} MsgPreVoteResp", accepted, after=lost)

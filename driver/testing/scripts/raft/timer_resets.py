@@ -112,12 +112,13 @@ def measure_span_s(messages: Sequence[Message]) -> float:
 
 def list_own_elections(raft: TestRaft, node: str, after: int | None = None) -> list[Message]:
     """Return one request of each election that a node has started in this step, or ``after`` a time."""
-    return list_elections(raft.messages(f"{node}->{raft.cluster.others(node)[0]} {ASKS}", after=after))
+    start = raft.step_ns if after is None else after
+    return list_elections(raft.peek(f"{node}->{raft.cluster.others(node)[0]} {ASKS}", after=start))
 
 
 def list_role_changes(raft: TestRaft, node: str) -> list[Message]:
     """Return a node's own requests, and the responses by which it became a follower of a new term."""
-    own = raft.messages(f"source {node} ({ASKS} or MsgVoteResp)", after=0)
+    own = raft.peek(f"source {node} ({ASKS} or MsgVoteResp)")
     candidacies = {message.term for message in own if message.kind == "MsgVote"}
     changes = []
     term = 0

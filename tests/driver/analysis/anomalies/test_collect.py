@@ -14,10 +14,11 @@ from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
-from raftmon.monitor.raft.database.reading import TABLES
+from raftmon.monitor.raft.database.schema import TABLES
 from raftmon.monitor.raft.inferences import PARTIAL_ACKS
 from raftmon.setup.util.run_log import RunLog
 from tests.support.run_logs import parse_log
+from tests.support.stored_entries import insert_operation
 
 
 @pytest.fixture
@@ -40,10 +41,7 @@ def message(wire, time_ns, kind, source, target, term=1, index=0, entries=0, rej
 
 
 def entry(wire, of, index, value, key=None, term=1, position=0, part=0):
-    wire.execute(
-        "INSERT INTO entries VALUES (?, ?, ?, ?, ?, 'put', ?, ?, ?, NULL, NULL)",
-        (of, position, part, index, term, key, value, len(value)),
-    )
+    insert_operation(wire, (of, position, part, index, term, "put", key, value, len(value), None, None))
 
 
 def wrong(*operations):

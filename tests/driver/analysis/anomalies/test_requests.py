@@ -16,6 +16,7 @@ from raftmon.setup.util.events import FaultHealed, FaultStarted, NodePaused, Nod
 from raftmon.setup.util.run_log import RunLog
 from tests.driver.analysis.anomalies import test_collect
 from tests.driver.analysis.anomalies.test_collect import entry, message
+from tests.support.stored_entries import insert_operation
 
 wire = test_collect.wire
 
@@ -41,8 +42,7 @@ def test_a_key_that_is_gone_with_its_lease_is_no_stale_read(wire, paused, bugs):
         (message(wire, 4024 * MS, "MsgProp", "n1", "n2", term=0, entries=1), 0),
         (message(wire, 4030 * MS, "MsgApp", "n2", "n3", term=2, entries=1, index=8), 9),
     ):
-        row = (sent, index, f"lease {LEASE:x}")
-        wire.execute("INSERT INTO entries VALUES (?, 0, 0, ?, 2, 'lease_revoke', NULL, NULL, 0, 'f1', ?)", row)
+        insert_operation(wire, (sent, 0, 0, index, 2, "lease_revoke", None, None, 0, "f1", f"lease {LEASE:x}"))
     operations = [
         Operation(0, "grant", LEASE, 10, 0, 10 * MS, Outcome.OK),
         Operation(0, "attach", "k", 7, 20 * MS, 30 * MS, Outcome.OK, extra={"lease": LEASE}),
@@ -72,7 +72,7 @@ def test_a_key_that_is_gone_with_its_lease_is_no_stale_read(wire, paused, bugs):
 )
 def test_a_shifted_clock_is_the_cause_of_an_early_expiry(wire, fault, node, period_ms, is_decoded, is_cause):
     row = (message(wire, 4030 * MS, "MsgApp", "n1", "n2", entries=1, index=8), f"lease {LEASE:x}")
-    wire.execute("INSERT INTO entries VALUES (?, 0, 0, 9, 1, 'lease_revoke', NULL, NULL, 0, 'f1', ?)", row)
+    insert_operation(wire, (row[0], 0, 0, 9, 1, "lease_revoke", None, None, 0, "f1", row[1]))
     operations = [
         Operation(0, "grant", LEASE, 10, 1000 * MS, 1010 * MS, Outcome.OK),
         Operation(0, "keepalive", LEASE, 0, 4100 * MS, 4110 * MS, Outcome.OK),

@@ -130,7 +130,7 @@ def test_any_bytes_are_compared_with_the_raft_log(tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
 
     with closing(sqlite3.connect(tmp_path / "latest" / "messages.sqlite")) as messages, messages:
-        messages.execute("UPDATE entries SET value = ? WHERE value_size = 3000", (b"y" * 256,))
+        messages.execute("UPDATE distinct_entries SET value = ? WHERE value_size = 3000", (b"y" * 256,))
     done = raftmon("check", tmp_path / "latest")
     assert done.returncode == 1, done.stdout + done.stderr
     assert "acked-not-committed" in done.stdout

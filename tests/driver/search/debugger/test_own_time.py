@@ -11,7 +11,7 @@ import pytest
 from raftmon.driver.search.debugger.faults import own_time, remove_pauses
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
-from raftmon.monitor.raft.database.reading import TABLES
+from raftmon.monitor.raft.database.schema import TABLES
 from tests.support.counters import complete_counters
 
 WALL = 1_700_000_000_000_000_000

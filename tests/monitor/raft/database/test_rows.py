@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.protobuf import write_varint
+from raftmon.monitor.raft.database import store
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
@@ -31,16 +32,14 @@ Rows = list[tuple[Any, ...]]
 ENTRIES = "SELECT * FROM entries ORDER BY message, position, part"
 
 
-def written(made: Any, path: Path, messages: list[RaftMessage]) -> tuple[Rows, Rows, list[int]]:
-    """The rows of messages and entries that one of both writes, and how many entries it had left out each time."""
-    left_out = []
+def written(made: Any, path: Path, messages: list[RaftMessage]) -> tuple[Rows, Rows]:
+    """The rows of messages and entries that one of both writes."""
     for message in messages:
         for verdict, delivered in ((None, None), ("", True), ("drop r1", False)):
             made.add(message, verdict, delivered)
-        left_out.append(made.entries_left_out)
     made.finish((), {}, ())
     with contextlib.closing(sqlite3.connect(path)) as reader:
-        return reader.execute("SELECT * FROM messages").fetchall(), reader.execute(ENTRIES).fetchall(), left_out
+        return reader.execute("SELECT * FROM messages").fetchall(), reader.execute(ENTRIES).fetchall()
 
 
 def same(messages: list[RaftMessage]) -> int:
@@ -157,3 +156,28 @@ def test_any_entry_gives_the_same_rows(
         b"raw",
     )
     same([message] * times)
+
+
+slices = st.tuples(st.sampled_from(["", "g"]), st.integers(0, 140), st.integers(1, 140), st.sampled_from([2, 2, 3]))
+
+
+@settings(max_examples=40, deadline=None)
+@given(st.lists(slices, min_size=1, max_size=8), st.sampled_from([50, 40_000]))
+def test_every_copy_of_an_append_has_its_entries(sent: list[tuple[str, int, int, int]], remembered: int) -> None:
+    logs = {term: [Entry(term, index, b"%d/%d" % (term, index)) for index in range(1, 281)] for term in (2, 3)}
+    expected = []
+    with tempfile.TemporaryDirectory() as folder, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(store, "MAX_REMEMBERED", remembered)
+        made = MessageStore(Path(folder) / "x")
+        for group, start, count, term in sent:
+            for length in (count, count, count + 1):  # a leader repeats an append, and adds an entry
+                entries = logs[term][start : start + length]
+                number = made.add(dataclasses.replace(append(term), group=group, entries=tuple(entries)))
+                expected += [(number, position, entry.index, entry.data) for position, entry in enumerate(entries)]
+        made.finish((), {}, ())
+
+        with contextlib.closing(sqlite3.connect(made.path)) as reader:
+            query = "SELECT message, position, log_index, value FROM entries WHERE {} ORDER BY 1, 2"
+            assert reader.execute(query.format("1")).fetchall() == expected
+            assert reader.execute(query.format("log_index = 66")).fetchall() == [r for r in expected if r[2] == 66]
+            assert reader.execute(query.format("message = 3")).fetchall() == [r for r in expected if r[0] == 3]

@@ -147,7 +147,7 @@ class HalfChange:
     def _prove_ignorance(self, raft: TestRaft, unaware: str, entry: Message) -> None:
         index = entry.last_index
         raft.need(not raft.sent(f"{LEADS} term > {raft.term}", after=0), "the leader changed too early")
-        arrivals = raft.messages(f"target {unaware} (MsgApp or MsgSnap)", delivered, after=0)
+        arrivals = raft.peek(f"target {unaware} (MsgApp or MsgSnap)", delivered)
         has_entry = any(max(message.last_index, message.snapshot_index) >= index for message in arrivals)
         raft.need(not has_entry, f"{unaware} got entry {index}")
         if not self.committed:
