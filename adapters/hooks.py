@@ -62,6 +62,8 @@ class AdapterHooks:
     ``survives``
         the faults from which the system promises to recover without help, once its nodes are restarted: ``crash`` (of
         a minority), ``crash-of-most`` (also of all at once) and ``power-cut``; by default all three
+    ``clean_exit_codes``
+        the exit codes with which a node ends normally after SIGTERM, besides 0 and 143; any other makes a run *unknown*
     ``needs_majority``
         whether a leader that reaches less than half of the nodes acknowledges nothing; None means yes if the nodes
         replicate a log by Raft's messages, and unknown for any other system
@@ -118,6 +120,7 @@ class AdapterHooks:
     leader_is_asked: bool = False
     promises: Mapping[str, str] = field(default_factory=dict)
     survives: Collection[str] = SURVIVES
+    clean_exit_codes: Collection[int] = ()
     needs_majority: bool | None = None
     most_voters: int | None = None
     client_class: Any = lambda: None

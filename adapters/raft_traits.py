@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from raftmon.setup.errors import InputError
+from raftmon.setup.process.limits import STOP_GRACE_S
 
 READS = ("linearizable", "local")
 
@@ -117,6 +118,11 @@ def traits_of(adapter: object) -> RaftTraits:
     if not isinstance(traits, RaftTraits):
         raise InputError(f"the adapter's raft_traits is {traits!r}: give RaftTraits(...), from raftmon.systems")
     return traits
+
+
+def find_stop_grace_s(adapter: object) -> float:
+    """Return how long a node may take to end after SIGTERM. It may wait for an election or two, as etcd does."""
+    return STOP_GRACE_S + 2 * traits_of(adapter).election_timeout_s[1]
 
 
 def timeouts_from(shortest_ms: float | None, factor: float = 2.0) -> tuple[float, float]:

@@ -144,6 +144,7 @@ class ConsulAdapter:
 
     name = "consul"
     needs_majority = True
+    clean_exit_codes = (1,)  # a server does not leave the cluster at SIGTERM, and reports that with 1
     client_port = HTTP_PORT
     client_class = clients_are(ConsulClient)
 

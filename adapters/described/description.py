@@ -42,6 +42,7 @@ KEYS: dict[str, tuple[type | tuple[type, ...], str]] = {
     "answers_before_commit": (bool, "true"),
     "reads": (str, '"local"'),
     "survives": (list, '["crash"]'),
+    "clean_exit_codes": (list, "[1]"),
     "election_timeout_ms": (list, "[150, 300]"),
     "traits": (dict, "{check_quorum = true}"),
     "codec": (str, '"hashicorp-raft"'),
@@ -63,6 +64,7 @@ _DEFAULT_PATTERNS = {
     "failed": r'(?i)"(ok|success)": ?false|"err(or)?": ?"(?!ok"|")|^OK -?ERR',
 }
 _NEVER = "(?!)"
+_MAX_EXIT_CODE = 255
 _REQUIRED = ("node", "put", "get")
 REQUESTS = ("put", "get", "local_get", "cas")
 _OF_NODES = ("node", "init", "join", "peer", "separator", "files")
@@ -178,6 +180,8 @@ class Description:
             is_right = all(isinstance(text, str) for text in value.values())
         elif is_right and key in ("proto", "init", "join"):
             is_right = bool(value) and all(isinstance(text, str) for text in value)
+        elif is_right and key == "clean_exit_codes":
+            is_right = all(type(code) is int and 0 <= code <= _MAX_EXIT_CODE for code in value)
         elif is_right and key == "election_timeout_ms":
             is_right = [type(number) for number in value] == [int, int] and 0 < value[0] <= value[1]
         if not is_right:

@@ -76,6 +76,7 @@ def _make_system(path: Path, text: str) -> SystemKind:
         "speaks": description.speaks,
         "raft_traits": traits,
         "survives": tuple(description.values.get("survives", base.survives)),
+        "clean_exit_codes": tuple(description.values.get("clean_exit_codes", ())),
         "promises": {"register": LOCAL_READS} if traits.reads == "local" else {},
     }
     extensions = _choose_extensions(description.values) if base is DescribedAdapter else []

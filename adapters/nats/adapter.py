@@ -55,6 +55,7 @@ class NatsAdapter:
     most_voters = _MOST_REPLICAS
     promises = _AT_LEAST_ONCE
     joins_running = True
+    clean_exit_codes = (1,)  # of some releases, such as 2.10.27
     client_port = CLIENT_PORT
     client_class = clients_are(NatsClient)
 

@@ -53,13 +53,20 @@ class ExitKind(enum.StrEnum):
     BY_ITSELF = "by itself"
     CRASH_IN_STOP = "crash in a stop"
     HANG_IN_STOP = "hang in a stop"
+    UNDECLARED_CODE_IN_STOP = "undeclared code in a stop"
+
+    @property
+    def is_crash(self) -> bool:
+        """Whether users see it as a crash. Only the verdict can judge the others."""
+        return self in (ExitKind.BY_ITSELF, ExitKind.CRASH_IN_STOP)
 
 
 class ExitRow(Struct, frozen=True):
     """Such an end of a node's server, whose ``program`` is the node's name, or of a program beside it.
 
     In a stop, ``at_ns`` is the time of SIGTERM, and ``grace_s`` the time until SIGKILL. The program ``stayed_down`` if
-    its node was not started again.
+    its node was not started again. It ``has_crashed`` unless it is known to have ended without a fatal signal or a
+    crash report.
     """
 
     node: str
@@ -69,6 +76,7 @@ class ExitRow(Struct, frozen=True):
     how: ExitKind
     grace_s: float
     stayed_down: bool
+    has_crashed: bool = True
 
 
 class ConnectionWaitRow(Struct, frozen=True):

@@ -18,6 +18,7 @@ from typing import Any
 from raftmon.adapters.base import Client, open_client
 from raftmon.adapters.capabilities import Backups
 from raftmon.adapters.hooks import hooks
+from raftmon.adapters.raft_traits import find_stop_grace_s
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 from raftmon.driver.analysis.applications.verdict import check_holders
 from raftmon.driver.checkers.base import Result
@@ -60,7 +61,6 @@ from raftmon.driver.testing.run_warnings import Notice, RunWarnings
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.process.limits import STOP_GRACE_S
 from raftmon.setup.shipped_files import locate
 from raftmon.setup.topology import Link
 from raftmon.setup.util.mechanisms import Peers, check_peers
@@ -374,11 +374,14 @@ class TestCluster:
             raise InputError(f"cluster.kill: the signal is {signal!r}: give SIGKILL or SIGTERM, or call cluster.pause")
         return self._end("cluster.kill", "killed", nodes, functools.partial(self._kill_host, peers=peers))
 
-    def stop(self, *nodes: Names, grace_s: float = STOP_GRACE_S) -> ActiveFault:
+    def stop(self, *nodes: Names, grace_s: float | None = None) -> ActiveFault:
         """End nodes in turn with SIGTERM, as an operator does, or the programs on client hosts.
 
-        A node that still runs after ``grace_s`` is killed. That fails the test if it had a quorum and at least 30 s.
+        A node that still runs after ``grace_s`` is killed, by default after 30 s and two election timeouts. That fails
+        the test if it had a quorum and at least 30 s.
         """
+        if grace_s is None:
+            grace_s = find_stop_grace_s(self.inner.adapter)
         return self._end("cluster.stop", "stopped", nodes, functools.partial(self._stop_host, grace_s=grace_s))
 
     def _end(self, call: str, verb: str, names: Sequence[Names], end_host: Callable[[str], None]) -> ActiveFault:

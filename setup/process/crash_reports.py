@@ -4,42 +4,64 @@ from __future__ import annotations
 
 import re
 import signal
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import pairwise
+
+from raftmon.setup.process.exit_codes import is_clean, is_fatal_signal
 
 _GO_CRASH_PREFIXES = ("panic: ", "fatal error: ", "SIG")
 _JAVASCRIPT_ERROR = re.compile(r"\[?\w*(Error|Exception)\b")
 _JAVASCRIPT_POINTER = re.compile(r"\s*\^+")  # below the statement that has thrown
 _RUST_PANIC = re.compile(r"thread '.*panicked at ")
 _STACK_FRAME = re.compile(r"\s+(at |from |\.\.\. \d+ )")  # of Java, .NET and Ruby
+_SANITIZER_SUMMARY = re.compile(r"SUMMARY: (?!Undefined)\w+Sanitizer: ")
+_GROUP_BORDER = re.compile(r"\s+\+-+$")  # ends a group of exceptions in Python
 _JAVA_CAUSE = "Caused by: "
 _USAGE_PREFIXES = ("Usage:", "Usage of ")
 _FATAL = re.compile(r'\bFATAL\b|\bERROR .*\bfatal\b|^\{"level":"fatal"')
 _AFTER_FATAL = 100  # lines of its stack trace, and of other threads that go on logging
 
-_CRASH_REPORT = re.compile(
-    r"panic: |fatal error: |SIG[A-Z]+: |thread '.*panicked at |Traceback \(most recent call last\):"
-    r'|Exception in thread "|Node\.js v\d'
+_ABORT_REPORT = re.compile(
+    r"panic: |fatal error: |SIG(SEGV|ABRT|BUS|FPE|ILL|TRAP|QUIT): |thread 'main'.* panicked at |Node\.js v\d"
+    r"|(==\d+==ERROR|SUMMARY): (?!Undefined)\w+Sanitizer: |==\d+==ABORTING"
+)
+"""What a runtime prints when it gives up. An exception, in contrast, may have been caught and logged."""
+_TRACEBACK = "Traceback (most recent call last):"  # it is indented in a group of exceptions
+_TRACE_LINE = re.compile(
+    r"$|\s|goroutine \d|created by |\[signal |[\w./*()\[\]-]+\(.*\)$|exit status \d|note: |stack backtrace:"
 )
 _PYTHON_INTERRUPT = "KeyboardInterrupt"  # with which a server may leave its main loop
-_ENDING_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGKILL)
-_FATAL_SIGNALS = (signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV, signal.SIGTRAP)
-_SHELL_OFFSET = 128  # a shell or a JVM adds it to the number of the signal
 
 
-def has_crashed(exit_code: int, lines: Sequence[str]) -> bool:
-    """Whether a program has ended with a panic, a traceback or a fatal signal. ``lines`` are its last output.
+def has_crashed(exit_code: int, lines: Sequence[str], *, may_be_wrappers: bool = False) -> bool:
+    """Whether a program has ended with a fatal signal or a crash report. ``lines`` are its last output.
 
-    An exit code alone is no crash: after SIGTERM, Consul exits with 1. A traceback alone is none either: a JVM logs
-    the exceptions of its interrupted threads, and then exits with 143.
+    An exit code alone is no crash: after SIGTERM, Consul exits with 1. An exception before a clean exit is none either:
+    a JVM logs those of its interrupted threads, and then exits with 143. If the code ``may_be_wrappers``, a clean one
+    proves nothing, because a start script need not pass on the code of its server.
     """
-    if exit_code == 0 or -exit_code in _ENDING_SIGNALS or exit_code - _SHELL_OFFSET in _ENDING_SIGNALS:
-        return False
-    if exit_code < 0 or exit_code - _SHELL_OFFSET in _FATAL_SIGNALS:
+    if is_fatal_signal(exit_code) or _ends_with(lines, _ABORT_REPORT.match):
         return True
-    if not lines or _PYTHON_INTERRUPT in lines:
+    if not lines or lines[-1] == _PYTHON_INTERRUPT or exit_code == -signal.SIGKILL:  # the kill has ended the output
         return False
-    return any(map(_CRASH_REPORT.match, lines)) or bool(_STACK_FRAME.match(lines[-1]))
+    if is_clean(exit_code) and not may_be_wrappers:
+        return False
+
+    if any(map(_ABORT_REPORT.match, lines)) or _ends_with(lines, lambda line: _TRACEBACK in line, message_lines=1):
+        return True
+    ends_with_exception = _STACK_FRAME.match(lines[-1]) or _ends_with(lines, _RUST_PANIC.match, message_lines=1)
+    return bool(ends_with_exception) and not is_clean(exit_code)
+
+
+def _ends_with(lines: Sequence[str], is_heading: Callable[[str], object], message_lines: int = 0) -> bool:
+    """Whether a report's heading is followed only by its stack trace, and by so many lines of its message."""
+    for line in reversed(lines):
+        if is_heading(line):
+            return True
+        message_lines -= not _TRACE_LINE.match(line)
+        if message_lines < 0:
+            return False
+    return False
 
 
 def find_error(lines: Sequence[str]) -> str:
@@ -51,7 +73,7 @@ def find_error(lines: Sequence[str]) -> str:
     if lines[-1].startswith("Node.js v") and (thrown := _find_thrown(lines)):
         return thrown
     for line, following in pairwise([*lines, ""]):
-        if line.startswith(_GO_CRASH_PREFIXES):
+        if line.startswith(_GO_CRASH_PREFIXES) or _SANITIZER_SUMMARY.match(line):
             return line
         if _RUST_PANIC.match(line):
             return f"{line} {following}" if line.endswith(":") else line
@@ -62,9 +84,9 @@ def find_error(lines: Sequence[str]) -> str:
         if line.strip() and following.startswith(_USAGE_PREFIXES):
             return line
 
-    texts = [line for line in lines if not _STACK_FRAME.match(line)] or [lines[-1]]
+    texts = [line for line in lines if not (_STACK_FRAME.match(line) or _GROUP_BORDER.match(line))] or [lines[-1]]
     # A server in Java may log its exit after the exception that caused it.
-    return next((line for line in reversed(texts[-2:]) if line.startswith(_JAVA_CAUSE)), texts[-1])
+    return next((line for line in reversed(texts[-2:]) if line.startswith(_JAVA_CAUSE)), texts[-1].lstrip(" |"))
 
 
 def _find_thrown(lines: Sequence[str]) -> str | None:

@@ -38,7 +38,7 @@ def lasting_imports() -> Iterator[None]:
 START_S = 60.0
 """How long the nodes of a cluster may take to start by default (``--start-timeout``)."""
 STOP_GRACE_S = 30.0
-"""How long a node may take to end after SIGTERM, as in Kubernetes."""
+"""How long a node may take to end after SIGTERM, as in Kubernetes. ``find_stop_grace_s`` adds to it."""
 _LONGEST_START_S = 3600.0
 _MOST_LOAD = 4.0
 

@@ -23,7 +23,9 @@ import psutil
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.crash_reports import find_error, has_crashed
 from raftmon.setup.process.environment import build_environment
+from raftmon.setup.process.exit_codes import choose_gravest
 from raftmon.setup.process.limits import describe_size_limits
+from raftmon.setup.process.orphans import adopting_orphans
 from raftmon.setup.process.signals import is_pending
 from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.secret_variables import redact
@@ -108,6 +110,7 @@ class NodeProcess:
         self._starts = 0
         self._was_told_to_end = False
         self._log_size_at_stop = 0
+        self._may_have_wrappers_code = False
         self._lock = threading.RLock()
 
     def start(self) -> None:
@@ -115,7 +118,7 @@ class NodeProcess:
         with self._lock:
             if self.alive:
                 return
-            self._end(signal.SIGKILL, grace_s=0.0)  # survivors would be in the way of their successors
+            self._kill()  # survivors would be in the way of their successors
 
             # Programs can share a process group only within one session.
             new_group = (
@@ -130,6 +133,7 @@ class NodeProcess:
             self.restarts = self._starts
             self._starts += 1
             self._was_told_to_end = False
+            self._may_have_wrappers_code = False
             self.paused = False
 
     def _launch(self, argv: list[str], log: Path, **how: Any) -> subprocess.Popen[Any]:
@@ -233,16 +237,20 @@ class NodeProcess:
     def kill(self) -> None:
         """Send SIGKILL, like a power cut for the process. Returns when the node and its descendants are dead."""
         with self._lock:
-            self._end(signal.SIGKILL, grace_s=0.0)
+            self._kill()
 
     def stop(self, grace_s: float = 5.0) -> None:
-        """Send SIGTERM, then SIGKILL after ``grace_s``. Returns when the node and its descendants are dead."""
+        """Send SIGTERM, then SIGKILL after ``grace_s``. Returns when the node and its descendants are dead.
+
+        The life's exit code is the gravest in the whole tree, so that a start script hides nothing.
+        """
         with self._lock:
             if self.paused:
                 self.resume()  # a stopped process would not react to SIGTERM
             with contextlib.suppress(OSError):
                 self._log_size_at_stop = self.log.stat().st_size
-            self._end(signal.SIGTERM, grace_s)
+            with adopting_orphans():
+                self._terminate(grace_s)
 
     def pause(self) -> None:
         """Send SIGSTOP to the whole group. The node stops answering, its kernel does not (as in a long GC pause)."""
@@ -335,7 +343,8 @@ class NodeProcess:
 
     def has_crashed(self) -> bool:
         """Whether the main program's last end was a crash. After SIGTERM, only its later output counts."""
-        return has_crashed(self.exit_codes[-1], self._read_last_lines(None, self._log_size_at_stop))
+        lines = self._read_last_lines(None, self._log_size_at_stop)
+        return has_crashed(self.exit_codes[-1], lines, may_be_wrappers=self._may_have_wrappers_code)
 
     def _read_last_lines(self, beside: str | None, offset: int = 0) -> list[str]:
         """Return the last lines of a log since the last start."""
@@ -349,11 +358,10 @@ class NodeProcess:
         The group may still have members after its leader has ended.
         """
         by_pid: dict[int, psutil.Process] = {}
-        for program in (self._process, *self._side_processes.values()):
-            if program is not None:
-                with contextlib.suppress(psutil.NoSuchProcess):
-                    process = psutil.Process(program.pid)
-                    by_pid |= {member.pid: member for member in (process, *process.children(recursive=True))}
+        for program in self._list_programs():
+            with contextlib.suppress(psutil.NoSuchProcess):
+                process = psutil.Process(program.pid)
+                by_pid |= {member.pid: member for member in (process, *process.children(recursive=True))}
 
         for pid in self._group_members():
             with contextlib.suppress(psutil.NoSuchProcess):
@@ -384,29 +392,55 @@ class NodeProcess:
                 if os.getpgid(process.pid) != signalled_group:
                     process.send_signal(number)  # psutil refuses a pid that was reused
 
-    def _end(self, number: signal.Signals, grace_s: float) -> None:
-        """Send a signal to all processes of the node, then SIGKILL after ``grace_s``, and wait until they are dead."""
+    def _terminate(self, grace_s: float) -> None:
+        """Send SIGTERM to all processes of the node, wait for all of them, and kill those that outlast ``grace_s``."""
+        deadline = time.monotonic() + grace_s
+        was_running = self.alive
         self._was_told_to_end = True
         tree = self._process_tree()
-        if not self.alive and not tree:
-            return
+        self._signal(tree, signal.SIGTERM)
 
-        self._signal(tree, number)
-        programs = [program for program in (self._process, *self._side_processes.values()) if program is not None]
-        if number != signal.SIGKILL:
-            deadline = time.monotonic() + grace_s
-            for program in programs:
-                with contextlib.suppress(subprocess.TimeoutExpired):
-                    program.wait(max(0.0, deadline - time.monotonic()))
-            self._signal([*tree, *self._process_tree()], signal.SIGKILL)
+        orphans_codes: list[int] = []
+        programs = {program.pid: program for program in self._list_programs()}
+        has_descendants = len(tree) > len(programs)
+        try:
+            while tree:
+                # Parents come first, so each process has either been reaped by its parent, or is an orphan of ours.
+                for process in tree:
+                    left_s = max(0.0, deadline - time.monotonic())
+                    if process.pid in programs:
+                        programs[process.pid].wait(left_s)
+                    elif (code := process.wait(left_s)) is not None:
+                        orphans_codes.append(int(code))
+                _ = self.alive  # notes the exit code
+                self._side_processes.clear()
+                tree = self._process_tree()  # a shutdown may start further programs
+        except (subprocess.TimeoutExpired, psutil.TimeoutExpired):
+            orphans_codes.append(-signal.SIGKILL.value)
 
+        self._kill(tree)
+        if was_running:
+            self.exit_codes[-1] = choose_gravest([self.exit_codes[-1], *orphans_codes])
+            self._may_have_wrappers_code = has_descendants and not orphans_codes
+
+    def _list_programs(self) -> list[subprocess.Popen[Any]]:
+        return [program for program in (self._process, *self._side_processes.values()) if program is not None]
+
+    def _kill(self, known: Sequence[psutil.Process] = ()) -> None:
+        """Send SIGKILL to the node's processes, and to those ``known`` from before, and wait until they are dead."""
+        self._was_told_to_end = True
+        tree = list(dict.fromkeys([*known, *self._process_tree()]))
+        if self.alive or tree:
+            self._signal(tree, signal.SIGKILL)
+
+        programs = self._list_programs()
         for program in programs:
             try:
                 program.wait(_LONGEST_KILL_S)
             except subprocess.TimeoutExpired as error:
                 raise RaftmonError(f"{self.name} (pid {program.pid}) did not die of SIGKILL") from error
 
-        # Pid 1 reaps the descendants. None of them may still write to the data when this returns.
+        # None of the descendants may still write to the data when this returns.
         reaped = {program.pid for program in programs}
         psutil.wait_procs([process for process in tree if process.pid not in reaped], timeout=_LONGEST_KILL_S)
         self._side_processes.clear()

@@ -14,6 +14,7 @@ _PIDFD_OPEN = 434
 _MFD_CLOEXEC = 1
 _MS_BIND = 4096
 _MNT_DETACH = 2
+_PR_SET_CHILD_SUBREAPER = 36
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -43,6 +44,11 @@ def pidfd_open(pid: int) -> int:
 def pidfd_send_signal(pidfd: int, signal_number: int, flags: int = 0) -> None:
     """Send a signal to the process that ``pidfd`` refers to."""
     _check(_libc.syscall(_PIDFD_SEND_SIGNAL, pidfd, int(signal_number), None, flags))
+
+
+def set_child_subreaper(*, is_enabled: bool) -> None:
+    """Set whether this process, and not pid 1, becomes the parent of its orphaned descendants."""
+    _check(_libc.prctl(_PR_SET_CHILD_SUBREAPER, int(is_enabled), 0, 0, 0))
 
 
 def unshare(flags: int) -> None:

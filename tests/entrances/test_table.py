@@ -84,7 +84,7 @@ BUGS = [
     Bug("panics-at-stop", "stop", "crashed in its graceful stop"),
     Bug("raises-at-stop", "stop", "crashed in its graceful stop"),
     Bug("aborts-at-stop", "stop", "crashed in its graceful stop"),
-    Bug("hangs-at-stop", "stop", "did not end within 30 s"),
+    Bug("hangs-at-stop", "stop", "did not end within 32 s"),
     # after a restart
     Bug("panics-at-restart", "kill", r"n\d ended"),
     Bug("hangs-at-restart", "kill", "did not serve within|not every node served again"),
@@ -146,6 +146,8 @@ def make_project(folder, flag, situation):
     description = description.replace("server.py", "faulty.py").replace("{others}", f"{{others}} {flag}")
     if flag == "declares-local-reads":
         description += 'reads = "local"\n'
+    if flag == "exits-with-1-at-stop":
+        description += "clean_exit_codes = [1]\n"
     if flag == "has-cas":
         description += CAS
     (folder / "my-raft.toml").write_text(description)

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from msgspec import to_builtins
 
 from raftmon.driver.analysis.anomalies.evidence import MAJORITY
-from raftmon.driver.analysis.verdict.node_failures import find_first_removal_ns
+from raftmon.driver.analysis.verdict.exits import find_first_removal_ns
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History
 from raftmon.driver.histories.operation import Operation

@@ -1,11 +1,7 @@
 """The one rule that says when a node has failed, in runs, tests, scenarios and the trials of ``explore``.
 
-| a node has failed if it                  | premises                                                               |
-|------------------------------------------|------------------------------------------------------------------------|
-| ends by itself                           | it is a member, or it crashes                                          |
-| crashes after SIGTERM                    | none: a crash is a panic, a traceback or a fatal signal                |
-| has to be killed after SIGTERM           | it had the full grace period, a quorum ran, and nothing hindered it    |
-| runs at the end, and does not serve      | it is a voter, a majority serves or runs, and nothing hinders it       |
+A node has failed if ``exits`` objects to the way in which it has ended. It has also failed if it is a voter, runs at
+the end and does not serve, although a majority serves or runs, and nothing hinders it.
 
 A later start does not undo a failure. A system has to survive only what it promises. Faults define how hard they are
 (``FaultKind.hard``), and adapters what their system survives (``AdapterHooks.survives``). If that does not decide, or
@@ -14,10 +10,7 @@ if the machine may be the cause, the result is *unknown*.
 
 from __future__ import annotations
 
-import contextlib
 import math
-import signal
-import sqlite3
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
@@ -25,23 +18,20 @@ from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES, UNCLEAR
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.analysis.anomalies.explain import tampered
 from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, list_lasting_rules
+from raftmon.driver.analysis.verdict.exits import FailedExit, find_roles, find_unnamed_removal_ns, list_failed_exits
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import NEVER
 from raftmon.driver.storage.config import Settings
-from raftmon.driver.storage.fault_record import FaultRecord, InForce
-from raftmon.driver.storage.recording import Recording, list_faults
-from raftmon.driver.storage.results import ExitKind, ExitRow, RunFacts
+from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.rule_faults import list_rule_windows
 from raftmon.monitor.fidelity import Spoils, describe_drops, describe_starvation, find_disturbances
 from raftmon.monitor.stored_counters import Counters
-from raftmon.setup.errors import RaftmonError
-from raftmon.setup.process.limits import STOP_GRACE_S
-from raftmon.setup.util.events import MemberChanged, NodeDied, NodeStarted
-from raftmon.setup.util.mechanisms import Mechanism
+from raftmon.setup.util.events import NodeDied
 
 _ACCEPT = "--allow-crash accepts it"
 _ACCEPT_IN_TEST = "your own test accepts it with judge=False"
-_LONGEST_BACKOFF_NS = 120_000_000_000  # TCP_RTO_MAX
 
 
 class _DestructiveFault(NamedTuple):
@@ -60,6 +50,7 @@ class _Failure(NamedTuple):
     sentence: str
     doubt: str = ""
     is_disturbed: bool = False
+    advice: str = ""
 
 
 def check_recovery(recording: Recording) -> list[Result]:
@@ -78,48 +69,28 @@ def check_recovery(recording: Recording) -> list[Result]:
         return []
 
     doubts = "; ".join(f"{failure.sentence}; {failure.doubt}" for failure in failures)
-    advice = "run it again" if any(failure.is_disturbed for failure in failures) else acceptance
+    remedies = dict.fromkeys(failure.advice for failure in failures if failure.advice)
+    advice = "run it again" if any(failure.is_disturbed for failure in failures) else "; ".join(remedies) or acceptance
     return [Result(Valid.UNKNOWN, RECOVERY, f"unknown: {doubts}", details).with_advice(advice)]
-
-
-def find_first_removal_ns(recording: Recording) -> int:
-    """Return when an entry that removes a member was first sent, or NEVER. A user's own tool may have asked for it."""
-    query = "SELECT min(time_ns) FROM entries JOIN messages ON messages.id = message WHERE detail = 'remove_node'"
-    with contextlib.suppress(RaftmonError, sqlite3.Error):
-        return recording.messages.execute(query).fetchone()[0] or NEVER
-    return NEVER
-
-
-def list_hindrances(faults: Iterable[FaultRecord]) -> Iterator[InForce]:
-    """Yield the times in which a fault or a rule may have hindered running nodes.
-
-    Each lasts as long again after its heal, because TCP doubles its wait after every lost retransmission.
-    """
-    for fault in faults:
-        if not fault.is_setup and fault.mechanisms != {Mechanism.KILL}:
-            for start_ns, stop_ns in fault.periods:
-                yield InForce(start_ns, stop_ns and stop_ns + min(stop_ns - start_ns, _LONGEST_BACKOFF_NS))
 
 
 class _NodeJudge:
     """Applies the rule to one recording."""
 
     def __init__(self, recording: Recording) -> None:
+        self._recording = recording
         self._facts = facts = recording.facts
         self._settings = recording.settings
         self._nodes = list(recording.config.nodes)
         self._voter_count = min(len(self._nodes), recording.config.most_voters or len(self._nodes))
         self._monitor = monitor = recording.counters
-        self._log = log = recording.log
+        self._log = recording.log
 
         self._tampered = [*tampered(recording), *describe_changed_data(monitor)]
         if self._settings.scripts and monitor.modified and not describe_changed_data(monitor):
             self._tampered.append("rules in Python may have changed what nodes sent")
 
-        # If a user's own tool has removed a member, the recording does not say which.
-        is_named = any(change.role == "removed" for change in log.select(MemberChanged))
-        is_named |= any(death.was_removed for death in log.select(NodeDied))
-        self._unnamed_removal_ns = NEVER if is_named else find_first_removal_ns(recording)
+        self._unnamed_removal_ns = find_unnamed_removal_ns(recording)
 
         survives = frozenset(SURVIVES if recording.config.survives is None else recording.config.survives)
         faults = [*facts.faults, *self._list_kills()]
@@ -134,52 +105,14 @@ class _NodeJudge:
 
     def find_failures(self) -> Iterator[_Failure]:
         """Yield the failures that nothing excuses for certain."""
-        for row in self._facts.exits:
-            yield from self._judge_exit(row)
+        for end in list_failed_exits(self._recording):
+            yield from self._judge_exit(end)
         if not self._may_be_hindered_at_end():
             yield from self._judge_service()
 
-    def _judge_exit(self, row: ExitRow) -> Iterator[_Failure]:
-        node, program, at_ns = row.node, row.program, row.at_ns
-        at = f"at {(at_ns - (self._facts.began_ns or 0)) / 1e9:.1f} s"
-        if row.how == ExitKind.CRASH_IN_STOP:
-            sentence = f"{program} crashed in its graceful stop {at}"
-            yield from self._unless_excused(sentence, node, at_ns, is_stop=True)
-        elif row.how == ExitKind.HANG_IN_STOP:
-            until_ns = at_ns + round(row.grace_s * 1e9)
-            if row.grace_s >= STOP_GRACE_S and self._could_hand_over(node, at_ns, until_ns):
-                sentence = f"{program} did not end within {row.grace_s:g} s of its SIGTERM {at}, and was killed"
-                starvation = describe_starvation(self._monitor, at_ns, until_ns)
-                yield from self._unless_excused(sentence, node, at_ns, starvation, is_stop=True)
-        elif self._settings.scripts and row.exit_code == -signal.SIGKILL:
-            for failure in self._unless_excused(f"{program} got a SIGKILL {at}", node, at_ns):
-                yield failure._replace(doubt="your Python rules may have sent it (use context.kill)")
-        elif row.exit_code != 0 or at_ns < self._unnamed_removal_ns:
-            sequel = " and did not come back" if row.stayed_down else ""
-            yield from self._unless_excused(f"{program} ended by itself {at}{sequel}", node, at_ns)
-
-    def _could_hand_over(self, node: str, since_ns: int, until_ns: int) -> bool:
-        """Whether the others were a quorum during a node's stop, and nothing hindered the nodes.
-
-        A server may wait in its shutdown until the cluster has taken over its duties.
-        """
-        faults = list_faults(self._facts.faults, self._log, self._monitor)
-        for start_ns, stop_ns in list_hindrances(faults):
-            if start_ns < until_ns and since_ns < (stop_ns or NEVER):
-                return False
-
-        roles = self._find_roles(since_ns)
-        voters = {name for name, role in roles.items() if role == "voter"}
-        halted = {halt.node for halt in self._log.halts if halt.overlaps(since_ns, until_ns)}
-        started = {*self._nodes, *(start.node for start in self._log.select(NodeStarted) if start.time_ns < since_ns)}
-        others = (voters & started) - halted - {node}
-        is_member = roles.get(node, "removed") != "removed"
-        return is_member and (voters == {node} or 2 * len(others) > len(voters))
-
-    def _find_roles(self, at_ns: int) -> dict[str, str]:
-        """Return voter, learner or removed for each node that has been a member by a time."""
-        changes = [change for change in self._log.select(MemberChanged) if change.time_ns < at_ns]
-        return dict.fromkeys(self._nodes, "voter") | {change.node: change.role for change in changes}
+    def _judge_exit(self, end: FailedExit) -> Iterator[_Failure]:
+        for failure in self._unless_excused(end.sentence, end.node, end.at_ns, end.disturbance, is_stop=end.is_stop):
+            yield failure._replace(doubt=end.doubt or failure.doubt, advice=end.advice)
 
     def _unless_excused(
         self, sentence: str, node: str, at_ns: int, disturbance: str = "", *, is_stop: bool = False
@@ -233,7 +166,7 @@ class _NodeJudge:
 
         # A fault that names no nodes affects all of them.
         damaged = {node for fault in self._destructive for node in fault.nodes or self._nodes}
-        roles = self._find_roles(NEVER)
+        roles = find_roles(self._nodes, self._log, NEVER)
         running = [node for node in self._facts.running or () if node in self._nodes and roles[node] == "voter"]
         healthy = [node for node in running if node not in damaged]
         # If only some nodes vote, each of the missing ones may be a voter.

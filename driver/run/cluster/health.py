@@ -108,7 +108,7 @@ def await_voters(cluster: Cluster, timeout_s: float, say: Callable[[str], None])
         return {}
 
     # These load numpy, which would delay the start of every run.
-    from raftmon.driver.analysis.verdict.node_failures import list_hindrances
+    from raftmon.driver.analysis.verdict.exits import list_hindrances
     from raftmon.driver.storage.recording import list_faults
 
     faults = list_faults([], Recording(cluster.folder).log, cluster.read_counters())

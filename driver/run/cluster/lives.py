@@ -13,7 +13,7 @@ import select
 import signal
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -21,12 +21,18 @@ from raftmon.driver.storage.crashes import describe_crash
 from raftmon.driver.storage.results import ExitKind, ExitRow
 from raftmon.monitor.rules.node_signals import NodeAct
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.process.exit_codes import is_clean
 from raftmon.setup.process.node import NodeProcess
 from raftmon.setup.util import syscalls
 from raftmon.setup.util.eventlog import EventLog
 from raftmon.setup.util.events import NodeDied, NodeStopped, ProgramDied
 
 _LONGEST_QUOTE = 300
+_ENDINGS = {
+    ExitKind.BY_ITSELF: "ended by itself",
+    ExitKind.CRASH_IN_STOP: "crashed after SIGTERM",
+    ExitKind.UNDECLARED_CODE_IN_STOP: "ended after SIGTERM",
+}
 
 
 class EndedBy(enum.Enum):
@@ -54,14 +60,16 @@ class Death:
     log: Path
     how: ExitKind = ExitKind.BY_ITSELF
     grace_s: float = 0.0
+    has_crashed: bool = True
     is_claimed: bool = False
 
     def describe(self) -> str:
         """Return a sentence with the exit code, and the line of the log that explains it best."""
         if self.how is ExitKind.HANG_IN_STOP:
             return f"{self.program} did not end within {self.grace_s:g} s of SIGTERM"
-        ending = "ended by itself" if self.how is ExitKind.BY_ITSELF else "crashed after SIGTERM"
-        return f"{self.program} {ending}, with exit code {self.exit_code}; its last log line: {self.last_word}"
+        return (
+            f"{self.program} {_ENDINGS[self.how]}, with exit code {self.exit_code}; its last log line: {self.last_word}"
+        )
 
     def describe_with_log(self) -> str:
         """Return a sentence that also names the log, for a cluster whose folder is kept."""
@@ -77,6 +85,7 @@ class Death:
             how=self.how,
             grace_s=self.grace_s,
             stayed_down=stayed_down,
+            has_crashed=self.has_crashed,
         )
 
 
@@ -92,7 +101,7 @@ class Life:
     ended_ns: int | None = None
     ended_by: EndedBy | None = None
     deaths: list[Death] = field(default_factory=list)
-    failed_stop: Death | None = None  # if it crashed after SIGTERM, or had to be killed
+    failed_stop: Death | None = None  # if it did not end cleanly after SIGTERM
 
     def poll(self) -> int | None:
         """Return the exit code, or None while the process exists."""
@@ -105,7 +114,7 @@ class NodeLives:
     """Starts and ends the nodes' processes, and keeps a ``Life`` for each. Thread-safe.
 
     ``fetch_rule_signals`` is ``RuleSignals.fetch_standing``. ``has_left`` returns whether a node that has just ended
-    is no longer a member.
+    is no longer a member. ``clean_exit_codes`` are those of ``AdapterHooks``.
     """
 
     def __init__(
@@ -114,11 +123,13 @@ class NodeLives:
         fetch_rule_signals: Callable[[], Mapping[int, NodeAct]],
         log: EventLog,
         has_left: Callable[[str], bool] = lambda _node: False,
+        clean_exit_codes: Collection[int] = (),
     ) -> None:
         self._processes = processes
         self._fetch_rule_signals = fetch_rule_signals
         self._log = log
         self._has_left = has_left
+        self._clean_exit_codes = clean_exit_codes
         self._lives: dict[str, list[Life]] = {}
         self._locks: dict[str, threading.RLock] = {}
 
@@ -145,14 +156,20 @@ class NodeLives:
                 return
 
             exit_code = process.exit_codes[-1]
-            if exit_code == -signal.SIGKILL and time.monotonic_ns() - signalled_ns >= grace_s * 1e9:
-                how = ExitKind.HANG_IN_STOP
-            elif process.has_crashed():
+            was_killed = exit_code == -signal.SIGKILL
+            has_crashed = process.has_crashed()
+            if has_crashed:
                 how = ExitKind.CRASH_IN_STOP
-            else:
+            elif was_killed and time.monotonic_ns() - signalled_ns >= grace_s * 1e9:
+                how = ExitKind.HANG_IN_STOP
+            elif is_clean(exit_code, self._clean_exit_codes) or (was_killed and self._was_sent_by_rule(life, "killed")):
                 return
+            else:
+                how = ExitKind.UNDECLARED_CODE_IN_STOP
             last_word = process.last_word()[:_LONGEST_QUOTE]
-            life.failed_stop = Death(node, node, exit_code, signalled_ns, last_word, process.log, how, grace_s)
+            life.failed_stop = Death(
+                node, node, exit_code, signalled_ns, last_word, process.log, how, grace_s, has_crashed
+            )
 
     def to_stop_event(self, node: str) -> NodeStopped:
         """Return the event for a node whose process the driver has just ended."""
@@ -263,8 +280,9 @@ class NodeLives:
         if life.ended_by is not EndedBy.ITSELF:
             return
         at_ns = life.ended_ns or time.monotonic_ns()
-        death = Death(node, node, exit_code, at_ns, process.last_word()[:_LONGEST_QUOTE], process.log)
-        if exit_code >= 0 and not process.has_crashed() and self._has_left(node):
+        last_word = process.last_word()[:_LONGEST_QUOTE]
+        death = Death(node, node, exit_code, at_ns, last_word, process.log, has_crashed=process.has_crashed())
+        if exit_code >= 0 and not death.has_crashed and self._has_left(node):
             life.ended_by = EndedBy.REMOVAL
         else:
             life.deaths.append(death)

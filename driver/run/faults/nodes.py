@@ -21,9 +21,9 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
+from raftmon.adapters.raft_traits import find_stop_grace_s
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, select
 from raftmon.setup.errors import InputError
-from raftmon.setup.process.limits import STOP_GRACE_S
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.waiting import until
 
@@ -104,7 +104,7 @@ class StopFault(KillFault):
     verb = "stopped"
 
     def _end(self, target: Target, node: str) -> None:
-        target.stop(node, STOP_GRACE_S)
+        target.stop(node, find_stop_grace_s(target.adapter))
 
 
 class KillN(KillFault):

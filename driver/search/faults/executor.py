@@ -27,7 +27,7 @@ from raftmon.driver.search.faults.generator import Schedule, keeps_warm
 from raftmon.driver.search.messages.in_flight import FaultInterval, mark, states_since
 from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.fault_record import FaultRecord
-from raftmon.driver.storage.results import CheckerRow
+from raftmon.driver.storage.results import CheckerRow, ExitKind
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -188,7 +188,8 @@ class FaultExecutor:
         return self._describe_first_exit() or (None if has_recovered else "not every node serves after the heal")
 
     def _describe_first_exit(self) -> str | None:
-        return next((death.describe() for death in self._cluster.lives.list_exits()), None)
+        exits = self._cluster.lives.list_exits()
+        return next((death.describe() for death in exits if death.how is not ExitKind.UNDECLARED_CODE_IN_STOP), None)
 
     def _all_serve(self) -> bool:
         self._cluster.check_alive()

@@ -5,6 +5,16 @@ import pytest
 from raftmon.setup.process.crash_reports import find_error, has_crashed
 
 NODE = "\n    at main.js:5\n\nNode.js v20.20.2"
+TRACEBACK = 'Traceback (most recent call last):\n  File "kv.py", line 5\nKeyError: 7'
+GO_PANIC = "panic: no log\n\ngoroutine 1 [running]:\nmain.(*Log).Close(0xc0, {0x1})\n\tlog.go:5 +0x1d\nexit status 2"
+SANITIZER = (
+    "==7==ERROR: AddressSanitizer: heap-use-after-free\n    #0 0x55 in close_log log.c:41\n"
+    "SUMMARY: AddressSanitizer: heap-use-after-free log.c:41\nShadow bytes around the buggy address:\n==7==ABORTING"
+)
+GROUP = (
+    '  + Exception Group Traceback (most recent call last):\n  |   File "kv.py", line 5\n'
+    "  | ExceptionGroup: errors\n  +-+------- 1 -------\n    | RuntimeError: closed twice\n    +----------------"
+)
 
 
 @pytest.mark.parametrize(
@@ -20,6 +30,8 @@ NODE = "\n    at main.js:5\n\nNode.js v20.20.2"
         ("", "raft.rb:5:in `load': no entry (RuntimeError)", "\n\tfrom raft.rb:9:in `<main>'"),
         ('Traceback (most recent call last):\n  File "kv.py", line 5\n', "KeyError: 7", ""),
         ("", '{"level":"fatal","msg":"failed to read WAL"}', '\n{"level":"info","msg":"peer became active"}'),
+        ("==7==ERROR: AddressSanitizer: SEGV\n", "SUMMARY: AddressSanitizer: SEGV log.c:41", "\n==7==ABORTING"),
+        ("  +-+---- 1 ----\n    | ", "RuntimeError: closed twice", "\n    +--------"),
         ("SyntaxError: in a request\n", "cannot read the journal", ""),
     ],
 )
@@ -43,7 +55,35 @@ def test_the_error_is_found(before, error, after):
         (0, "Traceback (most recent call last):\nBrokenPipeError", False),
         (1, "Traceback (most recent call last):\nKeyboardInterrupt", False),
         (-15, "", False),
+        (1, SANITIZER, True),
+        (0, SANITIZER, True),
+        (23, "==7==ERROR: LeakSanitizer: detected memory leaks\nDirect leak of 7 byte(s)", True),
+        (0, "SUMMARY: UndefinedBehaviorSanitizer: undefined-behavior log.c:4", False),
+        (1, GROUP, True),
+        (0, GROUP, False),
+        (143, GO_PANIC, True),
+        (2, f"{GO_PANIC}\nthe server has ended", True),
+        (0, f"{GO_PANIC}\nrecovered, and shut down cleanly", False),
+        (1, f"{TRACEBACK}\nshut down cleanly", False),
+        (0, "thread 'worker' panicked at src/net.rs:4:5:\nchannel closed", False),
+        (101, "thread 'worker' panicked at src/net.rs:4:5:\nchannel closed\nnote: run with", True),
+        (1, "SIGTERM: shutting down", False),
+        (-9, TRACEBACK, False),
+        (-13, "", False),
     ],
 )
 def test_a_crash_is_a_panic_a_traceback_or_a_fatal_signal(exit_code, output, is_crash):
     assert has_crashed(exit_code, output.splitlines()) == is_crash
+
+
+@pytest.mark.parametrize(
+    ("output", "is_crash"),
+    [
+        (TRACEBACK, True),
+        (f"{GO_PANIC}\nthe script has ended", True),
+        (f"{TRACEBACK}\nshut down cleanly", False),
+        ("java.lang.InterruptedException\n\tat Queue.take(Queue.java:7)", False),
+    ],
+)
+def test_the_output_decides_if_a_start_script_may_hide_the_exit_code(output, is_crash):
+    assert has_crashed(0, output.splitlines(), may_be_wrappers=True) == is_crash

@@ -10,7 +10,15 @@ from raftmon.driver.analysis.verdict.node_failures import check_recovery
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.faults.registry import fault_kind
 from raftmon.driver.storage.results import ExitKind, ExitRow, FinalReads, RunFacts
-from raftmon.setup.util.events import MemberChanged, NodeKilled, NodePaused, NodeStarted, NodeStopped
+from raftmon.setup.util.events import (
+    MemberChanged,
+    NodeKilled,
+    NodePaused,
+    NodeStarted,
+    NodeStopped,
+    SendersCut,
+    SendersJoined,
+)
 from raftmon.setup.util.run_log import RunLog
 from tests.support.counters import make_counters
 from tests.support.faults import make_fault
@@ -231,6 +239,56 @@ def test_a_hang_in_a_stop_counts_with_a_quorum_and_the_full_grace_period():
     assert judge_hang(fault("slow-disk", "n2", at_s=25, until_s=60)) == (None, "")
     assert judge_hang(fault("halves", at_s=1, until_s=15)) == (None, ""), "TCP may still back off"
     assert judge_hang(monitor={"finished": True, "load": {"starved_ns": [[20 * S, 50 * S]]}})[0] is Valid.UNKNOWN
+
+
+def test_an_undeclared_exit_code_in_a_stop_is_unknown_with_the_line_that_declares_it():
+    for exit_code, declared in ((3, 3), (-2, 130)):
+        seen = {"exits": [exited("n2", 2, ExitKind.UNDECLARED_CODE_IN_STOP, exit_code=exit_code)]}
+        valid, sentence = judged(fault("stop-n2", "n2"), seen=seen)
+        assert valid is Valid.UNKNOWN
+        assert f"`clean_exit_codes = [{declared}]`" in sentence
+
+
+def cut_off(peer, since_s, until_s):
+    cut = SendersCut(name=peer, links=[f"n3->{peer}"], fault_id=peer, time_ns=round(since_s * S))
+    return [cut, SendersJoined(name=peer, time_ns=round(until_s * S))]
+
+
+def down(node, since_s, until_s):
+    killed = NodeKilled(node=node, fault_id=node, time_ns=round(since_s * S))
+    return [killed, NodeStarted(node=node, time_ns=round(until_s * S))]
+
+
+@pytest.mark.parametrize(
+    ("events", "is_kept_away"),
+    [
+        ([*cut_off("n1", 4, 41), *cut_off("n2", 4, 41)], True),
+        ([*down("n1", 1, 41), *down("n2", 1, 41)], True),
+        ([*down("n1", 1, 41), *cut_off("n2", 4, 41)], True),
+        ([*down("n1", 1, 20), *cut_off("n1", 19, 41), *cut_off("n2", 4, 41)], True),
+        ([*cut_off("n1", 4, 34.5), *cut_off("n2", 4, 34.5)], True),
+        ([*cut_off("n1", 4, 30), *cut_off("n2", 4, 41)], False),
+        ([*cut_off("n1", 6, 41), *cut_off("n2", 6, 41)], False),
+        ([*down("n1", 1, 20), *cut_off("n1", 25, 41), *cut_off("n2", 4, 41)], False),
+        (cut_off("n1", 4, 41), False),
+    ],
+)
+def test_a_node_may_give_up_if_it_has_had_no_majority_since_its_start(events, is_kept_away):
+    def judge_exit(*, has_crashed, restart):
+        row = structs.replace(exited("n3", 35), has_crashed=has_crashed)
+        return judged(seen={"exits": [row], "events": [*restart, *events]})
+
+    valid, sentence = judge_exit(has_crashed=False, restart=down("n3", 1, 5))
+    assert valid is (Valid.UNKNOWN if is_kept_away else Valid.NO)
+    assert ("from every majority since its start" in sentence) == is_kept_away
+    assert judge_exit(has_crashed=True, restart=down("n3", 1, 5))[0] is Valid.NO
+    assert judge_exit(has_crashed=False, restart=[])[0] is Valid.NO
+
+
+def test_a_node_that_restarts_a_moment_before_the_others_may_not_give_up():
+    events = [*down("n3", 1, 4.9), *down("n1", 1, 5.1), *down("n2", 1, 5.2)]
+    row = structs.replace(exited("n3", 5), has_crashed=False)
+    assert judged(seen={"exits": [row], "events": events})[0] is Valid.NO
 
 
 def test_a_voter_that_runs_must_serve():

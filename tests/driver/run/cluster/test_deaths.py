@@ -74,24 +74,40 @@ def test_a_removed_member_may_exit_but_not_crash(simulation, monkeypatch, ending
     assert bool(cluster.list_exits()) == bool(list_crashes(Recording(cluster.folder))) == is_death
 
 
+START_SCRIPTS = {
+    "none": 'exec "$@"',
+    "dies first": '"$@"; echo never',
+    "two deep": 'sh -c \'"$@"; echo never\' inner "$@"; echo never',
+    "exits at once": 'trap "exit 0" TERM; "$@" & wait',
+    "waits": 'trap : TERM; "$@"',
+    "new session": 'setsid "$@"; echo never',
+}
+
+
+@pytest.mark.parametrize("script", START_SCRIPTS)
 @pytest.mark.parametrize(
     ("handler", "how"),
     [
         ("exit 0", None),
-        ("echo SIGTERM received; exit 1", None),
+        ("echo SIGTERM received; exit 7", None),
+        ("exit 1", "undeclared code in a stop"),
         ("echo 'panic: close of closed channel'; exit 2", "crash in a stop"),
-        ("kill -USR1 $$", "crash in a stop"),
+        ("echo 'panic: close of closed channel'; exit 7", "crash in a stop"),
+        ("ulimit -c 0; kill -SEGV $$", "crash in a stop"),
         ("sleep 600", "hang in a stop"),
     ],
 )
-def test_a_stop_fails_by_a_crash_or_a_hang(simulation, handler, how):
-    earlier_output = "echo 'Traceback (most recent call last):'"
-    simulation.system.programs["n2"] = ["sh", "-c", f'trap "{handler}" TERM; {earlier_output}; sleep 600 & wait']
+def test_a_stop_is_judged_alike_behind_any_start_script(simulation, script, handler, how):
+    # The server prints only when its child runs, which must get the signal too.
+    output = "sh -c 'echo Traceback \\(most recent call last\\):; exec sleep 600'"
+    server = ["sh", "-c", f'trap "sleep 0.02; {handler}" TERM; {output} & wait']
+    simulation.system.programs["n2"] = ["sh", "-c", START_SCRIPTS[script], "script", *server]
+    simulation.system.clean_exit_codes = [7]
     cluster = simulation.start()
     assert until(cluster.node_processes["n2"].output, 30, 0.01)
 
     for node in ("n1", "n2", "n2"):
-        cluster.stop(node, grace_s=0 if node == "n2" and how == "hang in a stop" else 30)
+        cluster.stop(node, grace_s=0.1 if node == "n2" and how == "hang in a stop" else 30)
 
     assert [(row.node, row.how) for row in cluster.list_exits()] == ([("n2", how)] if how else [])
     assert len(list_crashes(Recording(cluster.folder))) == (how == "crash in a stop")
