@@ -22,8 +22,8 @@ from raftmon.setup.plugins.registry import kinds_of
 from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.file_names import has_suffix
-from raftmon.setup.util.secret_variables import hide_in_program, hide_value, redact
-from raftmon.setup.util.shell_commands import find_option_values, replace_in_server_options
+from raftmon.setup.util.secret_variables import hide_value, redact
+from raftmon.setup.util.shell_commands import find_option_values, replace_in_settings
 from raftmon.setup.version import read_version
 
 DEFAULT_SYSTEM = "etcd"
@@ -99,14 +99,12 @@ def hide_option(system: str, text: str) -> str:
 
 
 def hide_in_command(words: Sequence[str], system: str = DEFAULT_SYSTEM) -> list[str]:
-    """Return the arguments of raftmon or pytest without secrets. ``system`` applies unless they name one."""
+    """Return the arguments of raftmon or pytest without secret options. ``system`` applies unless they name one."""
     for _, _, value in find_option_values(words, "system"):
         system = value
-    hidden = replace_in_server_options(words, hide_value)
+    hidden = replace_in_settings(words, hide_value)
     for index, before, value in find_option_values(words, "system-option"):
         hidden[index] = before + hide_option(system, value)
-    for index, before, value in find_option_values(words, "client"):
-        hidden[index] = before + hide_in_program(value)
     return hidden
 
 

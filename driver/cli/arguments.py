@@ -61,7 +61,7 @@ _SHARED: Mapping[str, tuple[str, str, Callable[[str], Any] | None]] = {
 _IMPLICIT_DEFAULTS = {"jobs": "one for every four cores", "repeat": "1", "seed": "1"}
 """The default of a command that has none of its own."""
 _RUN_HELP = "a run's folder or a part of its name (default: the newest)"
-_MAY_HAVE_SECRETS = ("--system-option", "--server-flag", "--server", "--client")
+_MAY_HAVE_SECRETS = ("--system-option", "--server-flag", "--server", "--rule-option")
 
 
 def _start_timeout(text: str) -> float:

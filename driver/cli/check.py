@@ -55,9 +55,11 @@ with deferred_imports():
     from raftmon.driver.analysis.results.conclusions import list_conclusions
     from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
     from raftmon.driver.analysis.results.verdict_lines import format_conclusions
+    from raftmon.driver.analysis.verdict.checks import list_checks
     from raftmon.driver.analysis.verdict.judge import judge
     from raftmon.driver.run.finish import conclude_later
-    from raftmon.driver.storage.private_data import has_private_history
+    from raftmon.driver.storage.private_data import has_private_history, is_private
+    from raftmon.driver.storage.quotes import LEFT_OUT
     from raftmon.driver.storage.system_title import format_system_title
     from raftmon.setup.util.shell_commands import format_command
 
@@ -116,7 +118,7 @@ def parser(options: CommandParser) -> None:
     )
     options.add("--tls-keys FILE", "for a capture: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
     options.add("--html FILE", "draw the history and the verdict as one offline page", PAGE)
-    options.add("--private-data", "with --html: include the keys and values of a capture, or of your backup")
+    options.add("--private-data", "with --html: include what may hold a secret, and your own data")
     options.add("-v --verbose", "for a run: print each checker's full result and its time instead of the summary")
     options.share("json")
     options.add_trust("of a run: ")
@@ -260,7 +262,7 @@ def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: 
         )
     _report_ignored(_find_ignored_on_capture(arguments), combine(results))
     return _report(
-        Recording.of_history(history), results, time.perf_counter() - start, arguments, name, is_private=True
+        Recording.of_history(history), results, time.perf_counter() - start, arguments, name, hides_values=True
     )
 
 
@@ -272,10 +274,18 @@ def _check_file(path: Path, arguments: argparse.Namespace, name: str | None = No
     recording = Recording.of_history(_read_history(path, arguments))
     start = time.perf_counter()
     results = _check_history(recording, arguments)
-    is_private = arguments.html is not None and has_private_history(
+    hides_values = arguments.html is not None and has_private_history(
         Recording.open(path if path.is_dir() else path.parent)
     )
-    return _report(recording, results, time.perf_counter() - start, arguments, name, is_private=is_private)
+    return _report(recording, results, time.perf_counter() - start, arguments, name, hides_values=hides_values)
+
+
+def _leave_out_quotes(recording: Recording, results: list[Result]) -> list[Result]:
+    """Keep only the verdicts of a private run's other checks, which may quote a program, a log or an exception."""
+    if not is_private(recording):
+        return results
+    others = {check.name for check in list_checks([])}
+    return [Result(each.valid, each.checker, LEFT_OUT) if each.checker in others else each for each in results]
 
 
 @paged()
@@ -286,13 +296,14 @@ def _report(
     arguments: argparse.Namespace,
     name: str,
     *,
-    is_private: bool = False,
+    hides_values: bool = False,
 ) -> int:
     """Print the results, write the page of ``--html``, and return the exit status."""
     history = recording.history
     if arguments.html is not None:
         refuse_source(arguments.html, history.meta.source)
-        write_page(history, results, arguments.html, is_private=is_private and not arguments.private_data)
+        shown = results if arguments.private_data else _leave_out_quotes(recording, results)
+        write_page(history, shown, arguments.html, is_private=hides_values and not arguments.private_data)
 
     if not arguments.json:
         names_checkers = bool(arguments.verbose or arguments.checker or arguments.level or arguments.per_key)

@@ -15,6 +15,7 @@ from pathlib import Path
 import psutil
 
 from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.storage.private_data import note_program
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import MARK, RESULTS, RunFolder, find_run
 from raftmon.setup.errors import InputError
@@ -39,6 +40,7 @@ def main(arguments: argparse.Namespace) -> int:
 
     folder = find_run(arguments.run, arguments.store)
     command = command_on_host(folder, arguments.host, argv)
+    note_program(folder)
     server = Recording(folder).settings.server
     if server:  # etcdctl lies beside etcd, in the cache
         os.environ["PATH"] = f"{Path(server).parent}{os.pathsep}{os.environ.get('PATH', os.defpath)}"

@@ -50,7 +50,7 @@ def parser(options: CommandParser) -> None:
     options.add("--quote-formulas", "with --csv: put ' before text that a spreadsheet would treat as a formula")
     options.add("--zip FILE.zip", "the run without node data, for raftmon check", Path)
     options.add("--lua FILE.lua", "a Wireshark plugin that reads the comments of --pcapng", Path)
-    options.add("--private-data", "include what may hold a secret, and the data of your backup or cluster")
+    options.add("--private-data", "include what may hold a secret, and the data of your program, backup or cluster")
 
 
 def main(arguments: argparse.Namespace) -> int:

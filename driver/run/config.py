@@ -16,7 +16,6 @@ from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import check_start_timeout
 from raftmon.setup.util.mechanisms import check_peers
-from raftmon.setup.util.secret_variables import list_secrets
 
 MOST_NODES = 64  # of a cluster on one host; a link is a pair of them
 MOST_CLIENTS = 10_000
@@ -121,9 +120,8 @@ class RunConfig(Settings):
         return parameters_of(self.workload, self.workload_options, keys=self.keys)
 
     def to_json(self) -> dict[str, Any]:
-        """Return the settings as a JSON object. If this process has a secret, programs lack their arguments."""
-        values = dataclasses.asdict(self)
-        return leave_out_arguments(values) if list_secrets() else values
+        """Return the settings as a JSON object. Programs lack their arguments, which are private."""
+        return leave_out_arguments(dataclasses.asdict(self))
 
     @classmethod
     def from_settings(cls, settings: Settings) -> RunConfig:

@@ -72,7 +72,7 @@ def _ask_for_programs(folder: RunFolder, config: RunConfig) -> str:
         if (value := getattr(config, name)) is not None:
             words += _format_option(name, value)
     command = format_command("raftmon", "run", "--replay", shorten_path(folder.path), *words)
-    return f"the run had a secret, so its export lacks the arguments of its program. Give them again: {command}"
+    return f"this export lacks the arguments of its program. Give them again: {command}"
 
 
 def _describe_refusal(folder: RunFolder, repetition: Repetition) -> str:

@@ -10,7 +10,7 @@ from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.analysis.results.shown_operations import describe_clients
 from raftmon.driver.analysis.run_diff import differences
 from raftmon.driver.storage.index import verdict_of
-from raftmon.driver.storage.private_data import has_private_commands
+from raftmon.driver.storage.private_data import has_programs
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.system_title import format_system_title, mask_secrets
 
@@ -59,7 +59,7 @@ def _compare_settings(left: Recording, right: Recording) -> list[_Row]:
     rows = [_Row("system", *titles, differs=not set(differing).isdisjoint(_OF_THE_SYSTEM))]
     for name in dict.fromkeys([*_ALWAYS_SHOWN, *differing]):
         values = [mask_secrets(settings.get(name)) for settings in (old, new)]
-        if name == "programs" and (has_private_commands(left) or has_private_commands(right)):
+        if name == "programs" and (has_programs(left) or has_programs(right)):
             values = ["…", "…"]
         if name not in _OF_THE_SYSTEM:
             rows.append(_Row(name, values[0], values[1], differs=name in differing))

@@ -86,7 +86,7 @@ class StoredSettings(Settings):
     attached: bool = False
     """Whether a monitor was attached to a cluster that raftmon did not start."""
     arguments_left_out: bool = False
-    """Whether ``programs`` has only names, because the run had a secret."""
+    """Whether ``programs`` has only names. Earlier releases also recorded the arguments."""
 
 
 class ScheduledFault(msgspec.Struct, frozen=True):
@@ -163,6 +163,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     # What must not be executed, and what must not be shared.
     names_code: bool = False
     has_secret: bool = False
+    has_program: bool = False
+    """Whether ``cluster.on`` or ``raftmon exec`` ran the user's code on a host."""
     from_backup: bool = False
     shared_copy: str = ""
     """What a shared copy of a private run lacks."""

@@ -1,23 +1,22 @@
-"""Knows which files of a run may hold a secret, or the user's own keys and values."""
+"""Knows which runs are private: those with a user's program, a rule's option, a secret, or the user's own data."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
 from typing import Any
 
 import msgspec
-import orjson
 
+from raftmon.driver.storage.applications import EventKind
 from raftmon.driver.storage.config import StoredSettings, update_config
 from raftmon.driver.storage.older_runs.config import cut_program_quotes
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, json_lines, json_objects
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder, json_lines
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.file_names import FILES_OF_PROGRAMS
 from raftmon.setup.util.format_versions import check_format
 from raftmon.setup.util.secret_rule import Secret, find_secrets
-from raftmon.setup.util.secret_variables import has_secret, list_secrets, name_program
+from raftmon.setup.util.secret_variables import has_secret, name_program
 
 BACKUP_KEY = "a key of the backup"
 """Stands for a key's name in what is printed and shared."""
@@ -26,7 +25,6 @@ ARGUMENTS_LEFT_OUT = "arguments_left_out"
 
 _COMMANDS = "private-commands.json"
 _COMMANDS_FORMAT = 1
-_FILES_WITH_ARGUMENTS = (CONFIG, "plan.json", RESULTS, "events.jsonl", "applications.jsonl")
 
 
 class _PrivateCommands(msgspec.Struct):
@@ -43,9 +41,15 @@ def note_user_backup(folder: RunFolder) -> None:
 
 
 def note_secret(folder: RunFolder) -> None:
-    """Record that a node or a program got a secret, which the configuration need not show."""
+    """Record that a node got a secret, which the configuration need not show."""
     if (folder.path / CONFIG).exists():
         update_config(folder, has_secret=True)
+
+
+def note_program(folder: RunFolder) -> None:
+    """Record that the user's own code ran on a host, in a way that leaves no file in the run."""
+    if (folder.path / CONFIG).exists() and not folder.read(CONFIG).get("has_program"):
+        update_config(folder, has_program=True)
 
 
 def has_user_backup(recording: Recording) -> bool:
@@ -56,36 +60,38 @@ def has_user_backup(recording: Recording) -> bool:
 
 
 def list_recorded_secrets(settings: StoredSettings) -> set[Secret]:
-    """Return the secrets that an earlier release has recorded among the options and flags."""
-    return set(find_secrets(_list_server_settings(settings)))
+    """Return the secrets that are recorded among the options and flags."""
+    return set(find_secrets(_list_options(settings)))
 
 
-def _list_server_settings(settings: StoredSettings) -> list[object]:
-    return [settings.options, settings.server, list(settings.server_flags)]
+def _list_options(settings: StoredSettings) -> list[object]:
+    return [settings.options, settings.server, list(settings.server_flags), list(settings.workload_options)]
 
 
-def _has_secret(recording: Recording) -> bool:
-    """Whether the run's nodes or programs got a secret."""
-    settings = recording.settings
-    if recording.config.has_secret or settings.arguments_left_out:
-        return True
-    return has_secret([*_list_server_settings(settings), list(settings.programs)])
+def has_programs(recording: Recording) -> bool:
+    """Whether a user's program ran. Any of its arguments and variables may be secret, and so may all that it sends."""
+    has_files = any((recording.folder.path / name).exists() for name in FILES_OF_PROGRAMS)
+    return has_files or bool(recording.settings.programs) or recording.config.has_program
+
+
+def name_programs(recording: Recording) -> list[str]:
+    """Return the names of the programs that raftmon started."""
+    starts = (event for event in recording.applications if event.kind is EventKind.STARTED)
+    commands = recording.settings.programs or [event.text.removeprefix("started: ") for event in starts]
+    return list(dict.fromkeys(map(name_program, commands)))
 
 
 def is_private(recording: Recording) -> bool:
-    """Whether the run had a secret or a backup of the user's, or recorded the user's own cluster."""
-    return _has_secret(recording) or has_user_backup(recording) or recording.is_attached
+    """Whether only the listed parts of a run may be shared."""
+    settings = recording.settings
+    if has_programs(recording) or settings.rule_options or has_user_backup(recording) or recording.is_attached:
+        return True
+    return recording.config.has_secret or has_secret(_list_options(settings))
 
 
 def has_private_history(recording: Recording) -> bool:
     """Whether the history may have keys and values of the user's backup."""
     return has_user_backup(recording) and collect_own_texts(recording) is None
-
-
-def has_private_commands(recording: Recording) -> bool:
-    """Whether the run had programs and a secret. Earlier releases left the programs' arguments in many files."""
-    has_programs = recording.settings.programs or (recording.folder.path / "applications.jsonl").exists()
-    return bool(has_programs) and _has_secret(recording)
 
 
 def leave_out_arguments(config: dict[str, Any]) -> dict[str, Any]:
@@ -96,26 +102,20 @@ def leave_out_arguments(config: dict[str, Any]) -> dict[str, Any]:
     return {**config, "programs": [name_program(str(each)) for each in programs], ARGUMENTS_LEFT_OUT: True}
 
 
-def remove_program_arguments(copy: RunFolder) -> None:
-    """Rewrite the files in which earlier releases recorded the arguments of programs. Damaged parts are lost."""
-    for path in filter(Path.exists, (copy.path / name for name in _FILES_WITH_ARGUMENTS)):
-        content = path.read_bytes()
-        records = json_objects(content.splitlines() if path.suffix == ".jsonl" else [content])
-        path.write_bytes(b"".join(orjson.dumps(_without_arguments(record)) + b"\n" for record in records))
-
-
-def _without_arguments(value: Any) -> Any:
+def remove_program_arguments(value: Any) -> Any:
+    """Return JSON values without the arguments and the output of programs, which earlier releases recorded."""
     if isinstance(value, dict):
-        return {name: _without_arguments(item) for name, item in leave_out_arguments(value).items()}
+        return {name: remove_program_arguments(item) for name, item in leave_out_arguments(value).items()}
     if isinstance(value, list):
-        return list(map(_without_arguments, value))
+        return list(map(remove_program_arguments, value))
     return cut_program_quotes(value) if isinstance(value, str) else value
 
 
 def save_private_commands(folder: RunFolder, programs: Sequence[str]) -> None:
-    """Keep the commands for a replay, if the run's other files lack their arguments."""
-    if programs and list_secrets():
+    """Keep the commands for a replay, because the run's other files lack their arguments."""
+    if programs:
         folder.save(_COMMANDS, msgspec.to_builtins(_PrivateCommands(programs=tuple(programs))))
+        (folder.path / _COMMANDS).chmod(0o600)
 
 
 def read_private_commands(folder: RunFolder) -> tuple[str, ...] | None:
@@ -128,6 +128,12 @@ def read_private_commands(folder: RunFolder) -> tuple[str, ...] | None:
         raise InputError(f"{folder.path / _COMMANDS} has programs that no run of raftmon writes: {error}") from error
 
 
+def collect_history_keys(recording: Recording) -> set[str]:
+    """Return the keys of the history, without those that a client may have changed whose calls it lacks."""
+    keys = {str(event.get("key")) for event in json_lines(recording.folder.history)}
+    return keys.difference(recording.results.unrecorded_keys, recording.results.doubtful_keys)
+
+
 def collect_own_texts(recording: Recording) -> set[str] | None:
     """Return the keys and other texts of the history. None if its operations may have met the keys of a backup.
 
@@ -135,8 +141,7 @@ def collect_own_texts(recording: Recording) -> set[str] | None:
     which it has not written, unless the key is missing.
     """
     folder = recording.folder
-    has_programs = any((folder.path / name).exists() for name in FILES_OF_PROGRAMS)
-    if has_programs or ".py" in recording.settings.workload.lower():
+    if has_programs(recording) or ".py" in recording.settings.workload.lower():
         return None
 
     texts: set[str] = set()

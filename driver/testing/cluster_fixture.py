@@ -45,6 +45,7 @@ from raftmon.driver.run.faults.schedule import fault_and_options
 from raftmon.driver.run.faults.steps import CutStep
 from raftmon.driver.run.run import Run
 from raftmon.driver.storage.fault_record import FaultOwner, FaultRecord
+from raftmon.driver.storage.private_data import note_program
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import KnownBugRow, Liberties
 from raftmon.driver.testing.blocks import ActiveFault, block
@@ -176,6 +177,7 @@ class TestCluster:
         """
         host = resolve_host(self, "cluster.on", host, clients=True)
         self.activity.note_program()
+        note_program(self.inner.folder)
         with on_router():
             tunnel_grpc()
         with on_host(host):

@@ -29,6 +29,7 @@ from raftmon.setup.disks import disk
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.plugins.registry import whole_path
 from raftmon.setup.process.limits import START_S, check_start_timeout
+from raftmon.setup.util.secret_variables import hide_value
 
 _PLUGIN_OPTIONS = (
     "system",
@@ -105,7 +106,7 @@ def plan_cluster(options: Mapping[str, Any]) -> tuple[ClusterSpec, Adapter]:
     scripts = tuple(os.path.abspath(path) for path in options["rules"])
     for script in scripts:
         script_code(script)
-    rule_options = tuple(options.get("rule_option", ()))
+    rule_options = hide_value(tuple(options.get("rule_option", ())))
     parse_rule_options(rule_options, scripts)
 
     rules = tuple(options.get("rule", ()))

@@ -26,6 +26,7 @@ from raftmon.driver.trials.trial import Trial
 from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
+from raftmon.setup.util.secret_rule import find_secrets
 from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
 from raftmon.setup.util.shell_commands import find_option_values
 
@@ -113,10 +114,10 @@ def locate_sweep(store: Path, prefix: str, matrix: Matrix) -> Path:
     """Return the folder that is named after a matrix. With a secret, an earlier release may have had another digest."""
     folder = store / f"{prefix}-{matrix.digest}"
     if list_secrets() and not folder.exists():
-        for path in store.glob(f"{prefix}-{'[0-9a-f]' * len(matrix.digest)}/{MATRIX}"):
+        for other in store.glob(f"{prefix}-{'[0-9a-f]' * len(matrix.digest)}"):
             with contextlib.suppress(InputError):  # a damaged sweep is not the one that is meant
-                if _identify(_read_matrix(path)) == _identify(matrix):
-                    return path.parent
+                if _identify(_read_matrix(_locate_matrix(other))) == _identify(matrix):
+                    return other
     return folder
 
 
@@ -151,7 +152,7 @@ def _create_sweep(store: Path, name: str, matrix: Matrix, *, fail_over: bool) ->
     if folder.exists():
         raise InputError(f"{folder} exists and is not a sweep: give --name another name")
 
-    is_private = list_secrets() and any(find_option_values(matrix.options, "client"))
+    is_private = any(find_option_values(matrix.options, "client")) or bool(find_secrets(matrix.options))
     path = folder / (PRIVATE_MATRIX if is_private else MATRIX)
     stored = StoredMatrix(**msgspec.structs.asdict(matrix), fail_over=fail_over)
     try:

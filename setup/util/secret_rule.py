@@ -1,7 +1,8 @@
 """Decides which values are secret. This is the one rule for options, flags, variables and the words of commands.
 
-A value is secret if its name says so, unless it is a number, a boolean or a path. So is the password of a login or a
-URL. Lists, tables and commands are judged item by item.
+A value is secret if its name says so, unless it is a boolean. A number or a path is secret only if the name ends in
+*password* or *token*. The password of a login or a URL is secret too. Lists, tables and commands are judged item by
+item. The arguments of a user's program are not judged: they are always private.
 """
 
 from __future__ import annotations
@@ -25,12 +26,16 @@ _SECRET_NAME = re.compile(
 )
 _LOGIN_NAME = re.compile(r"u|.*(user|username|login)", re.IGNORECASE)
 _USER_AND_PASSWORD = re.compile(r"(?!\d+:)[^\s:]+:(.+)", re.DOTALL)  # 1000:1000 is a user with a group
-_PUBLIC_VALUE = re.compile(
-    r"""( [+-]?\d{1,19}(\.\d+)?([mun]?s|[mhd]|[KMG]i?B)?    # a number, with its unit
-    | (?i:true|false|yes|no|on|off|none|null)
-    | simple | basic | jwt(,.*)?                            # a kind of token
+_CERTAIN_NAME = re.compile(r".*(password|passwd|passphrase|token)", re.IGNORECASE)
+_NUMBER_OR_PATH = re.compile(
+    r"""[+-]?\d{1,19}(\.\d+)?([mun]?s|[mhd]|[KMG]i?B)?      # a number, with its unit
     | (~|\.\.?|/[a-z_.-]+\d*)(/.*)?                         # a path; Base64 can begin with a slash too
-    | \S+\.(pem|key|crt|p12|jks|txt|json|ya?ml|toml|conf|env)
+    | \S+\.(pem|key|crt|p12|jks|txt|json|ya?ml|toml|conf|env)""",
+    re.DOTALL | re.VERBOSE,
+)
+_PUBLIC_VALUE = re.compile(
+    r"""( (?i:true|false|yes|no|on|off|none|null)
+    | simple | basic | jwt(,.*)?                            # a kind of token
     | \(set\ aside\) | …                                    # as a run records what it has not used, or a heading has it
     | \$[A-Z_][A-Z\d_]* | \$\{\w+\} | .*\$<?RAFTMON_.*      # a variable, or a reference
     )?""",
@@ -59,11 +64,13 @@ class Secret(NamedTuple):
 
 def is_secret(name: str, value: object) -> bool:
     """Whether the whole value of an option, a flag or a variable is secret."""
-    return isinstance(value, str) and _SECRET_NAME.match(name) is not None and not _is_public(value)
+    if not isinstance(value, str | int) or not _SECRET_NAME.match(name) or _PUBLIC_VALUE.fullmatch(str(value)):
+        return False
+    return _CERTAIN_NAME.fullmatch(name) is not None or not _is_number_or_path(str(value))
 
 
-def _is_public(value: str) -> bool:
-    return _PUBLIC_VALUE.fullmatch(value) is not None or ("/" in value and os.path.lexists(value))
+def _is_number_or_path(value: str) -> bool:
+    return _NUMBER_OR_PATH.fullmatch(value) is not None or ("/" in value and os.path.lexists(value))
 
 
 def find_secrets(value: object, name: str = "") -> list[Secret]:
@@ -84,12 +91,13 @@ def replace_secrets(value: Any, substitute: Callable[[Secret], str], name: str =
         return _replace_in_text(value, substitute, name)
     if isinstance(value, Mapping):
         inherits = _SECRET_NAME.match(name) is not None
-        return {key: replace_secrets(item, substitute, name if inherits else str(key)) for key, item in value.items()}
+        names = {key: name if inherits and not isinstance(item, int) else str(key) for key, item in value.items()}
+        return {key: replace_secrets(item, substitute, names[key]) for key, item in value.items()}
     if isinstance(value, list | tuple):
         named_items = zip(_name_items(value, name), value, strict=True)
         items = [replace_secrets(item, substitute, own_name) for own_name, item in named_items]
         return tuple(items) if isinstance(value, tuple) else items
-    return value
+    return substitute(Secret(name, str(value))) if is_secret(name, value) else value
 
 
 def _name_items(items: Sequence[object], name: str) -> Iterator[str]:
@@ -126,5 +134,5 @@ def _locate_secrets(text: str, name: str) -> Iterator[tuple[int, int, str]]:
 
 
 def _is_password(text: str) -> bool:
-    """A login as a whole is no number, so its password may be one."""
-    return text.isdecimal() or not _is_public(text)
+    """A login as a whole is no number or path, so its password may be one."""
+    return _PUBLIC_VALUE.fullmatch(text) is None

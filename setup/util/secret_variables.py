@@ -4,7 +4,7 @@
 Everywhere else, a reference such as ``$RAFTMON_PASSWORD`` stands for a secret. A reference can name no other variables
 than raftmon's own, because it may come from the run of a stranger.
 
-A program's arguments can spell a secret in any way. So a process that has secrets records only the program's name.
+A program's arguments can spell a secret in any way, so they are not searched: only the program's name is recorded.
 An error's text is needed, so ``redact`` takes the usual spellings out of it.
 """
 
@@ -38,7 +38,7 @@ _SPELLINGS: dict[str, Callable[[str], str]] = {
     ":json": lambda secret: json.dumps(secret)[1:-1],
     ":shell": shlex.quote,
 }
-"""By the suffix of a reference. Only earlier releases wrote a ``_BASE64_REFERENCE``."""
+"""By the suffix of a reference. Only earlier releases wrote a suffix, or a ``_BASE64_REFERENCE``."""
 _INNER_REFERENCE = re.compile(rf"\$<({_VARIABLE.pattern})({'|'.join(_SPELLINGS)})>", re.ASCII)
 """Stands anywhere in an argument. It differs from a shell's syntax, so the variables of a script stay the shell's."""
 _REFERENCE = re.compile(rf"{_INNER_REFERENCE.pattern}|\${_VARIABLE.pattern}", re.ASCII)
@@ -168,28 +168,6 @@ def reveal_in_argument(argument: str) -> str:
         before, variable = reference
         argument = f"{before}$<{variable}>"
     return _INNER_REFERENCE.sub(reveal, _BASE64_REFERENCE.sub(_reveal_in_base64, argument))
-
-
-def hide_in_program(command: str) -> str:
-    """Keep a command's secrets, and return it with references for their ``_SPELLINGS``. It is still private."""
-    try:
-        program, *arguments = shlex.split(command)
-    except ValueError:  # it is refused before it runs
-        return command
-    hidden = _refer_to_spellings(arguments)  # first, so that a spelling of a known secret is not kept as another one
-    keep_secrets(find_secrets(hidden))
-    hidden = _refer_to_spellings(hidden)
-    return command if hidden == arguments else shlex.join([program, *hidden])
-
-
-def _refer_to_spellings(arguments: Sequence[str]) -> list[str]:
-    references: dict[str, str] = {}
-    for variable, secret in list_secrets().items():
-        for suffix, spell in _SPELLINGS.items() if secret else ():
-            references.setdefault(spell(secret), f"$<{variable}{suffix}>")
-    kept = (_INNER_REFERENCE.pattern, _BASE64_REFERENCE.pattern, _VARIABLE.pattern)
-    pattern = re.compile("|".join([*kept, *map(re.escape, sorted(references, key=len, reverse=True))]))
-    return [pattern.sub(lambda match: references.get(match[0], match[0]), argument) for argument in arguments]
 
 
 def redact(text: str) -> str:

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from raftmon.setup.util.secret_rule import find_secrets, replace_secrets
+from raftmon.setup.util.secret_rule import replace_secrets
 from raftmon.setup.util.secret_variables import list_secrets, name_program, refer_to, refer_to_secret
 
 
@@ -15,19 +15,19 @@ def format_command(*words: object) -> str:
 
     In a sentence, put the result between backticks, or at the end after a colon. ``raftmon.driver.wrapping`` then
     breaks it so that it still runs. A secret in an option or a flag is replaced by its reference, which raftmon
-    resolves. While this process has a secret, the program of ``--client`` lacks its arguments.
+    resolves. The program of ``--client`` lacks its arguments.
     """
-    texts = replace_in_server_options([str(word) for word in words], lambda values: replace_secrets(values, refer_to))
+    texts = replace_in_settings([str(word) for word in words], lambda values: replace_secrets(values, refer_to))
     for index, before, option in find_option_values(texts, "system-option"):
         texts[index] = before + replace_secrets(refer_to_secret(option), refer_to)
     for index, before, command in find_option_values(texts, "client"):
-        if list_secrets() or find_secrets(command):
+        if command != name_program(command):
             texts[index] = f"{before}{name_program(command)} ARGUMENTS"
     return " ".join(map(_quote, texts))
 
 
 def describe_command(words: Sequence[str]) -> str:
-    """Return a program's command for a log or a message. It lacks its arguments if this process has a secret."""
+    """Return a node's command for a log or a message. It lacks its arguments if this process has a secret."""
     return f"{name_program(words)} (its arguments are private)" if list_secrets() else format_command(*words)
 
 
@@ -42,13 +42,13 @@ def find_option_values(words: Sequence[str], name: str) -> Iterator[tuple[int, s
             yield index, flag + equals, value
 
 
-def replace_in_server_options(words: Sequence[str], replace: Callable[[list[str]], list[str]]) -> list[str]:
-    """Return a command in which ``replace`` has changed the values of ``--server``, and those of ``--server-flag``.
+def replace_in_settings(words: Sequence[str], replace: Callable[[list[str]], list[str]]) -> list[str]:
+    """Return a command in which ``replace`` has changed the server, its flags, and the options of rules.
 
     It gets all flags at once, because one may be the value of the previous one.
     """
     replaced = list(words)
-    for name in ("server", "server-flag"):
+    for name in ("server", "server-flag", "rule-option"):
         found = list(find_option_values(words, name))
         for (index, before, _), value in zip(found, replace([value for _, _, value in found]), strict=True):
             replaced[index] = before + value

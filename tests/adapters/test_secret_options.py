@@ -26,6 +26,7 @@ from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import options_of
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.trials.matrix import Matrix
+from raftmon.monitor.rules.script_options import ScriptOptions, parse_rule_options
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.secret_rule import find_secrets
 from raftmon.setup.util.secret_variables import (
@@ -138,11 +139,6 @@ def test_a_plan_records_only_the_name_of_a_program_and_keeps_its_exact_arguments
     assert list(map(reveal_in_argument, shlex.split(*plan.config.programs))) == words
 
 
-def test_private_files_have_a_reference_for_a_verbatim_password():
-    sweep = Matrix(options=("--client", "app -ptiger", "--system-option", "user=root:tiger"))
-    assert "app '-p$<RAFTMON_PASSWORD>'" in sweep.options
-
-
 @pytest.mark.parametrize(
     ("command", "name"),
     [
@@ -236,6 +232,7 @@ SECRET_SETTINGS = [
     {"server_flags": ("--secret", "-Zq81madeUP", "--pre-vote", "false")},
     {"server_flags": ("requirepass Zq81madeUP", "-Dssl.keyStore.password=Zq81madeUP")},
     {"server": "./kv --token Zq81madeUP --id 1"},
+    {"server_flags": ("--api-token=/Zq81madeUP", "--db-password", "./Zq81.key")},
 ]
 
 
@@ -259,8 +256,17 @@ def test_an_undeclared_secret_reaches_only_the_adapter_and_a_replay_needs_it(set
 @pytest.mark.parametrize(
     "value",
     [
-        {"token": 5, "password": True, "auth": "off", "secret": "", "key": "/etc/ssl/a b.pem", "keys": "abc"},
+        {
+            "api_key": 5,
+            "password": True,
+            "token": {"ttl": 5},
+            "auth": "off",
+            "secret": "",
+            "key": "/etc/ssl/a b.pem",
+            "keys": "abc",
+        },
         {"token_file": "abc", "key": "certs/server.key", "secret": "./abc", "passes": "abc", "bypass": "abc"},
+        ["--token-ttl=300", "--token-ttl", "abc", "--password-file=/run/pw", "--password-file", "pw"],
         ["--pre-vote=false", "--auth-token-ttl=300", "--token-expiry", "30s", "--client-cert-auth", "--name=abc"],
         ["--auth-token=simple", "--auth-token=jwt,priv-key=/tmp/a/jwt.key,ttl=1h", "--password=(set aside)"],
         ["--no-auth", "abc", "--user", "1000:1000", "--user=root:secret", "--peers=http://token-server:80/a@b"],
@@ -275,6 +281,9 @@ def test_numbers_booleans_paths_and_other_settings_are_not_secret(value):
     "command",
     [
         "app --token Zq81madeUP",
+        "app Zq81madeUP",
+        "app --dsn=root:Zq81madeUP@tcp(n1:4000)/db",
+        "app nats://Zq81madeUP@n1:4222",
         "env API_TOKEN=Zq81madeUP app",
         "app --user=ann:Zq81madeUP",
         "app 'http://n1/?a=1&token=Zq81madeUP&b=2'",
@@ -282,17 +291,44 @@ def test_numbers_booleans_paths_and_other_settings_are_not_secret(value):
         "sh -c 'app --password=Zq81madeUP | cat'",
     ],
 )
-def test_a_secret_in_a_program_is_kept_like_that_of_an_option(command):
-    assert "Zq81" not in format_command("run", "--client", command)
+def test_a_program_is_recorded_by_its_name_and_runs_as_it_was_given(command):
+    assert format_command("run", "--client", command).endswith((" 'app ARGUMENTS'", " 'sh ARGUMENTS'"))
     plan = make_plan(RunConfig(system="memory", faults="none", programs=(command,)))
-    assert list(list_secrets().values()) == ["Zq81madeUP"]
-    assert "Zq81" not in str([plan.to_json(), plan.config.programs])
-    assert list(map(reveal_in_argument, shlex.split(*plan.config.programs))) == shlex.split(command)
+    assert "Zq81" not in str(plan.to_json())
+    assert plan.config.programs == (command,)
 
-    variable, *_ = list_secrets()
-    del os.environ[variable]
-    with pytest.raises(InputError, match=f"set the environment variable {variable}"):
-        make_plan(plan.config)
+
+def test_a_program_needs_the_variable_of_its_reference():
+    with pytest.raises(InputError, match="set the environment variable RAFTMON_SECRET_TOKEN"):
+        make_plan(RunConfig(system="memory", faults="none", programs=("app '$<RAFTMON_SECRET_TOKEN>'",)))
+
+
+@pytest.mark.parametrize("name", ["password", "db_password", "rootPassword", "token", "api-token"])
+@pytest.mark.parametrize("value", ["48291377", "-4829.5s", "/planted", "./a/b", "~", "a.json"])
+def test_a_name_that_ends_in_password_or_token_makes_any_value_secret(name, value):
+    for setting in ({name: value}, [f"--{name}={value}"], [f"{name}={value}"], f"./kv --{name}={value} --id 1"):
+        assert [secret.text for secret in find_secrets(setting)] == [value]
+    for suffix in ("-ttl", "_file"):
+        assert find_secrets({name + suffix: value}) == []
+
+
+def test_a_secret_number_reaches_the_adapter_as_a_number():
+    hidden = hide_secrets(ADAPTER, {"password": 48291377})
+    assert hidden == {"password": "$RAFTMON_SECRET_PASSWORD"}
+    assert reveal_secrets(ADAPTER, hidden) == {"password": 48291377}
+
+
+def test_only_the_rules_get_the_secret_of_their_option():
+    words = ["--rule-option", "api_token=MARKER", "--rule-option=batch=5"]
+    assert "MARKER" not in format_command(*words)
+    hidden = hide_in_command(words)
+    assert hidden == ["--rule-option", "api_token=$<RAFTMON_SECRET_API_TOKEN>", "--rule-option=batch=5"]
+
+    options = parse_rule_options(hidden[1:2], ["rules.py"])
+    assert ScriptOptions(options)["api_token"] == "MARKER"
+    del os.environ["RAFTMON_SECRET_API_TOKEN"]
+    with pytest.raises(InputError, match="set the environment variable RAFTMON_SECRET_API_TOKEN"):
+        ScriptOptions(options)
 
 
 @pytest.mark.parametrize(
@@ -315,11 +351,9 @@ def test_the_secrets_of_a_toml_file_are_kept(tmp_path, lines, is_secret):
     assert ("Zq81" in redact("refused Zq81madeUP") + describe_command(["kv", "Zq81madeUP"])) != is_secret
 
 
-def test_a_printed_command_lacks_the_arguments_of_a_program_only_with_a_secret(monkeypatch):
-    words = ("run", "--client", "app x", "--client=other y")
-    assert format_command(*words) == "run --client 'app x' '--client=other y'"
-    monkeypatch.setenv("RAFTMON_PASSWORD", "MARKER")
-    assert format_command(*words) == "run --client 'app ARGUMENTS' '--client=other ARGUMENTS'"
+def test_a_printed_command_lacks_the_arguments_of_a_program():
+    words = ("run", "--client", "app x", "--client=other y", "--client=alone")
+    assert format_command(*words) == "run --client 'app ARGUMENTS' '--client=other ARGUMENTS' --client=alone"
 
 
 def test_a_broken_promise_quotes_an_error_in_one_line_and_without_its_secret(monkeypatch):

@@ -19,7 +19,7 @@ MAY_CONNECT = {
     "driver/search/debugger/faults.py": "rewrites the times of a stepped run",
     "driver/serve/query.py": "a campaign's ledger",
     "driver/storage/index.py": "the index of runs",
-    "driver/storage/shared_copy.py": "a scratch copy",
+    "driver/storage/shared_messages.py": "a scratch copy",
     "driver/trials/ledger.py": "a command's ledger",
     "setup/util/format_versions.py": "a backup of an index or a ledger",
 }

@@ -16,7 +16,7 @@ _SECONDS = re.compile(r"[0-9]{1,11}(\.[0-9]+)?")
 _CLOCK_ERROR_NS = 1_000_000
 """How much a time may be off after it was rounded by the program and converted to the monotonic clock."""
 _SECOND_NS = 1_000_000_000
-SHOWN_CHARACTERS = 200
+_SHOWN_CHARACTERS = 200
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,12 +41,13 @@ def parse_report(line: str, instance: str, times: LineTimes) -> ApplicationEvent
         return None
 
     kind, arguments = match.groups()
-    logger_prefix = line[: match.start()]
+    arguments = _cut_at_closing_quote(line[: match.start()], arguments)
     try:
-        lock, options = _split_report(_cut_at_closing_quote(logger_prefix, arguments))
+        lock, options = _split_report(arguments)
         earliest_ns = _parse_since(options["since"], times) if "since" in options else times.earliest_ns
     except ValueError as error:
-        text = f"printed {line.strip()[:SHOWN_CHARACTERS]!r}, but {error}: write {SYNTAX}"
+        report = f"raftmon: {kind}{arguments}"  # the rest of the line is private, like all other output
+        text = f"printed {report.strip()[:_SHOWN_CHARACTERS]!r}, but {error}: write {SYNTAX}"
         return ApplicationEvent(EventKind.UNREAD, instance, times.read_ns, text)
 
     return ApplicationEvent(
@@ -75,7 +76,7 @@ def _split_report(text: str) -> tuple[str, dict[str, str]]:
     for word in words[1:]:
         name, _, value = word.partition("=")
         if name not in ("token", "id", "since") or not value:
-            raise ValueError(f"{word[:SHOWN_CHARACTERS]!r} is not an option with a value")
+            raise ValueError(f"{word[:_SHOWN_CHARACTERS]!r} is not an option with a value")
         options[name] = value
 
     if "token" in options and not _TOKEN.fullmatch(options["token"]):

@@ -18,7 +18,8 @@ from raftmon.driver.analysis.report.inspection import add_findings, add_messages
 from raftmon.driver.analysis.report.templates import render
 from raftmon.driver.analysis.report.timeline import message_story
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.shared_copy import CLUSTER_OMISSION, copy_database
+from raftmon.driver.storage.shared_copy import CLUSTER_OMISSION
+from raftmon.driver.storage.shared_messages import copy_database
 from raftmon.monitor.packets.view import RST
 from raftmon.monitor.raft.database.location import MESSAGES_FILE
 from raftmon.setup.util.numeric_order import sort_numerically

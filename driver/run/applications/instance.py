@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import signal
 import subprocess
 import threading
@@ -11,15 +12,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.analysis.applications.reports import SHOWN_CHARACTERS, parse_report
+from raftmon.driver.analysis.applications.reports import parse_report
 from raftmon.driver.run.applications.journal import ApplicationJournal
 from raftmon.driver.run.applications.output import TimedLineReader
 from raftmon.driver.run.applications.users import UnixUser, prepare_launcher
 from raftmon.driver.storage.applications import ApplicationEvent, EventKind
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.node import NodeProcess, Popen
-from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
-from raftmon.setup.util.shell_commands import describe_command
+from raftmon.setup.util.secret_variables import name_program, reveal_in_argument
 from raftmon.setup.util.waiting import eventually
 
 GRACE_S = 5.0
@@ -144,8 +144,8 @@ class Application:
         started_ns = time.monotonic_ns()
         life = _Life(self._popen([*launcher, *map(reveal_in_argument, argv)], **options))
         self._life = life
-        command = describe_command(argv)[:SHOWN_CHARACTERS]
-        self._journal.record(ApplicationEvent(EventKind.STARTED, self.name, started_ns, f"started: {command}"))
+        program = shlex.quote(name_program(argv))
+        self._journal.record(ApplicationEvent(EventKind.STARTED, self.name, started_ns, f"started: {program}"))
         threading.Thread(target=self._follow, args=(life, started_ns), name=f"output-{self.name}", daemon=True).start()
         return life.process
 
@@ -208,6 +208,5 @@ class Application:
             text += " after SIGTERM"
         if status == 0 or not self._spec.check:
             return EventKind.EXITED, text
-        if list_secrets():  # a program that refuses an argument prints it
-            return EventKind.FAILED, text
-        return EventKind.FAILED, f"{text} (last output: {self._processes.last_word()[:SHOWN_CHARACTERS]})"
+        # The output is private: a program that refuses an argument prints it.
+        return EventKind.FAILED, f"{text} (its output is in clients/{self.name}/{self._processes.log.name})"

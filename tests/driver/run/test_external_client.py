@@ -81,7 +81,7 @@ def test_a_failed_instance_is_not_a_failure_of_the_cluster(tmp_path):
     results = json.loads(done.stdout)
     assert results["verdicts"] == {"application": "invalid", "cluster": "valid"}
     assert results["operations"]["write"]["ok"] == 2
-    assert "c2 exited with status 1 (last output: broken)" in results["checkers"]["application"]["sentence"]
+    assert "status 1 (its output is in clients/c2/stdout.log)" in results["checkers"]["application"]["sentence"]
     assert raftmon("check", cwd=tmp_path).returncode == 1
     assert "--trust" in raftmon("run", "--replay", "latest", cwd=tmp_path).stderr
 

@@ -166,11 +166,12 @@ def test_a_row_has_the_sentence_of_the_worst_checker_whatever_its_words() -> Non
     ],
     ids=["1.2.0", "1.3.0"],
 )
-def test_an_earlier_sweep_with_a_password_in_its_program_is_resumed(tmp_path, monkeypatch, name, recorded):
+@pytest.mark.parametrize("file", ["matrix.json", "private-matrix.json"])
+def test_an_earlier_sweep_with_a_password_in_its_program_is_resumed(tmp_path, monkeypatch, name, recorded, file):
     monkeypatch.setenv("RAFTMON_PASSWORD", "Zq81/a+b")
     folder = tmp_path / (name or "sweep-0123abcd")
     folder.mkdir()
-    (folder / "matrix.json").write_text(json.dumps(msgspec.to_builtins(MATRIX) | {"options": ["--client", recorded]}))
+    (folder / file).write_text(json.dumps(msgspec.to_builtins(MATRIX) | {"options": ["--client", recorded]}))
 
     typed = MATRIX.change(options=("--client", "app ?pw=Zq81%2Fa%2Bb cm9vdDpacTgxL2ErYg== -pZq81/a+b"))
     with contextlib.closing(open_sweep(tmp_path, name, typed, resume=True)) as sweep:
@@ -179,12 +180,10 @@ def test_an_earlier_sweep_with_a_password_in_its_program_is_resumed(tmp_path, mo
         open_sweep(tmp_path, name, MATRIX.change(options=("--client", "app other")), resume=True)
 
 
-def test_only_its_owner_can_read_the_programs_of_a_sweep_with_a_password(tmp_path, monkeypatch):
-    monkeypatch.setenv("RAFTMON_PASSWORD", "Zq81/a+b")
-    matrix = MATRIX.change(options=("--client=app Zq81%2Fa%2Bb Zq81/a%2bb",))
+def test_only_its_owner_can_read_the_programs_of_a_sweep(tmp_path):
+    matrix = MATRIX.change(options=("--client=app Zq81",))
     open_sweep(tmp_path, "sw", matrix, resume=False).close()
     (path,) = (tmp_path / "sw").glob("*.json")
     assert (path.name, path.stat().st_mode & 0o777) == ("private-matrix.json", 0o600)
-    assert "Zq81%2Fa%2Bb" not in path.read_text()
     with contextlib.closing(open_sweep(tmp_path, "sw", None, resume=True)) as sweep:
         assert sweep.matrix == matrix

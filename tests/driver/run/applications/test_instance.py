@@ -34,7 +34,12 @@ def spawn(group, script, **options):
     ("script", "check", "verdict", "text"),
     [
         ("true", True, "valid", "were not checked"),
-        ("printf oops >&2; exit 3", True, "invalid", "c1 exited with status 3 (last output: oops)"),
+        (
+            "printf oops >&2; exit 3",
+            True,
+            "invalid",
+            "with status 3 (its output is in clients/c1/stdout.log)",
+        ),
         ("kill -KILL $$", True, "invalid", "c1 died of signal 9"),
         ("exit 3", False, "valid", "1 instance"),
     ],
