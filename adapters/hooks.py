@@ -105,6 +105,8 @@ class AdapterHooks:
         whether the nodes or clients get a secret that is not an option; then reports and exports lack the logs
     ``login_masks``
         maps the bytes of a login on the wire to as many without the secret, which replace them in a run's recordings
+    ``check_settings(topology)``
+        raises InputError for settings with which the nodes cannot start; a series of runs calls it before the first
     ``inspect_restored(node, timeout_s)``
         called with one node when a cluster serves the data of a backup, before any client works
     ``log_elections()``
@@ -140,6 +142,7 @@ class AdapterHooks:
     secret_options: Collection[str] = ()
     has_secrets: bool = False
     login_masks: Mapping[bytes, bytes] = field(default_factory=dict)
+    check_settings: Any = lambda _topology: None
     inspect_restored: Any = lambda _node, _timeout_s: None
     log_elections: Any = lambda: None
 

@@ -145,6 +145,10 @@ class RedisClusterAdapter(RedisServers):
         self._ports: tuple[int, ...] = (CLIENT_PORT,)  # of each node's servers
         given.done()
 
+    def check_settings(self, topology: Topology) -> None:
+        """See ``AdapterHooks``."""
+        first_servers(topology)
+
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """Write the files of the node's one or two servers, and return the command that starts them."""
         binary = program(self._server, "redis-server", self.name)

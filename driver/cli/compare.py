@@ -27,7 +27,7 @@ from raftmon.driver.scenarios.experiments.ranking import FAILOVER, METHOD, OUTAG
 from raftmon.driver.storage.output_kinds import COMPARISON_TABLE, FIGURE
 from raftmon.driver.storage.run_folder import PLOTS, check_store
 from raftmon.driver.wrapping import print_wrapped
-from raftmon.setup.errors import EXIT_UNKNOWN, InputError
+from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.grouping import group_pairs
@@ -38,8 +38,8 @@ with deferred_imports():
 
     from raftmon.adapters.registry import system_kind
     from raftmon.driver.cli.console import machine, print_json, say, show
-    from raftmon.driver.cli.ignored_options import warn_of_ignored
-    from raftmon.driver.cli.run_options import check_cells, check_matrix, make_run_parser
+    from raftmon.driver.cli.ignored_options import describe_ignored_in_matrix, warn_of_ignored
+    from raftmon.driver.cli.run_options import check_cells, make_run_parser
     from raftmon.driver.histories.outages import qualify
     from raftmon.driver.run.faults.schedule import join_faults
     from raftmon.driver.scenarios.experiments import published, reckon
@@ -50,12 +50,10 @@ with deferred_imports():
         ComparedRun,
         Comparison,
         draw_comparison,
-        locate_comparison,
         observe_systems,
     )
     from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, list_axes, markdown, spread
     from raftmon.driver.trials.matrix import Matrix, asked_system
-    from raftmon.driver.trials.sweep import began_with_fail_over
     from raftmon.driver.trials.tables import csv_text, exit_status
     from raftmon.driver.trials.trial_pool import TrialPool
 
@@ -69,7 +67,7 @@ _WHICH_FIGURE = "A gap is the longest time without a response. Gaps and outages 
 
 
 def compare_scenarios(arguments: argparse.Namespace) -> int:
-    """Run published experiments, print the table and write the files. Return 2 if a run could not be set up, else 0.
+    """Run published experiments, print the table and write the files. Return the status of the worst verdict.
 
     With ``--resume``, or the ``--csv`` of an earlier call, its rows count, and only what is missing of ``--repeat``
     rounds is played.
@@ -116,7 +114,7 @@ def compare_scenarios(arguments: argparse.Namespace) -> int:
         print_json([dataclasses.asdict(row) for row in runs])
     else:
         show(_make_experiment_table(runs), 120)
-    return EXIT_UNKNOWN if any(row.measured is None for row in runs) else 0
+    return exit_status([row.verdict for row in runs], len(runs)) if runs else 0
 
 
 def _split_names(text: str) -> list[str]:
@@ -150,8 +148,16 @@ def _make_experiment_table(results: Sequence[published.ExperimentResult]) -> Tab
     for scenario in scenarios:
         table.add_row(scenario, style="bold")
         for system in systems:
-            table.add_row(f" {system}", *(cell(cells.get((scenario, system), []), name) for name in columns))
+            verdicts = [result.verdict for result in results if (result.scenario, result.system) == (scenario, system)]
+            label = _label_system(system, verdicts)
+            table.add_row(f" {label}", *(cell(cells.get((scenario, system), []), name) for name in columns))
     return table
+
+
+def _label_system(system: str, verdicts: Sequence[str]) -> str:
+    """Return a system's name, followed by the verdicts of its runs other than *valid*."""
+    counts = Counter(verdict for verdict in verdicts if verdict != "valid")
+    return ", ".join([system, *(f"{count} {verdict}" for verdict, count in counts.items())])
 
 
 def _make_table(columns: Sequence[str]) -> Table:
@@ -224,6 +230,8 @@ def _check_output(option: str, path: Path | None, store: Path) -> None:
     folder = path.absolute().parent
     if path.is_dir() or not (folder.is_dir() or store.absolute().is_relative_to(folder)):
         raise InputError(f"{option} {path} cannot be written: name a file in a folder that exists")
+    if not os.access(path if path.exists() else folder, os.W_OK) and folder.is_dir():
+        raise InputError(f"{option} {path} is write-protected: name a file in a folder of yours")
 
 
 def _print_experiments() -> None:
@@ -274,20 +282,19 @@ def _compare_systems(arguments: argparse.Namespace) -> int:
     if arguments.csv is not None:
         COMPARISON_TABLE.refuse_foreign(arguments.csv)
     check_store(arguments.store)
-    for warning in check_matrix(matrix):
+    plans = check_cells(comparison.plan_trial(cell).cell for cell in matrix.change(repeat=1).cells())
+    for warning in describe_ignored_in_matrix(matrix, make_run_parser().parse_args(list(matrix.options)), plans):
         say(f"raftmon compare: warning: {warning}")
 
-    plans = check_cells(comparison.plan_trial(cell).cell for cell in matrix.change(repeat=1).cells())
     why_no_failovers = next(filter(None, map(find_why_no_failovers, plans)), "")
     if why_no_failovers:
         say(f"raftmon compare: {why_no_failovers}, so the clients' outages are ranked in place of the failovers")
     with TrialPool(arguments.store, say, jobs=arguments.jobs, dask=arguments.dask) as pool:
-        runs = observe_systems(comparison, pool, say, resume=arguments.resume)
+        runs, folder, fail_over = observe_systems(comparison, pool, say, resume=arguments.resume)
 
     if arguments.json:
         print_json({system: [run.to_json() for run in runs if run.system == system] for system in matrix.systems})
     else:
-        fail_over = began_with_fail_over(locate_comparison(matrix, arguments.store))
         print_wrapped(describe_shared_settings(plans, fail_over=fail_over) + "\n")
         _print_comparison(runs, OUTAGE if why_no_failovers else FAILOVER)
     for run in runs:
@@ -298,12 +305,12 @@ def _compare_systems(arguments: argparse.Namespace) -> int:
         rows = [run.to_json() for run in runs]
         write_whole(arguments.csv, csv_text(rows, list(rows[0]), "\n"))
     if any(run.course for run in runs):
-        figure = arguments.svg or locate_comparison(matrix, arguments.store) / PLOTS
+        figure = arguments.svg or folder / PLOTS
         write_whole(figure, draw_comparison(runs))
         say(f"figure: {figure}")
     else:
         say("there is no figure, because no run could be measured")
-    return exit_status([run.row for run in runs], len(runs))
+    return exit_status([run.row.verdict for run in runs], len(runs))
 
 
 def _print_comparison(runs: Sequence[ComparedRun], measure: Measure) -> None:
@@ -338,9 +345,8 @@ def _make_sample(runs: Sequence[ComparedRun], measure: Measure) -> Sample:
 
 
 def _format_runs(system: str, runs: Sequence[ComparedRun], measure: Measure) -> Iterator[str]:
-    """Yield the cells of a system's row. Its name is followed by the verdicts other than *valid*."""
-    verdicts = Counter(run.row.verdict for run in runs if run.row.verdict != "valid")
-    yield ", ".join([system, *(f"{count} {verdict}" for verdict, count in verdicts.items())])
+    """Yield the cells of a system's row."""
+    yield _label_system(system, [run.row.verdict for run in runs])
 
     kept = [run.kept_leader for run in runs if run.kept_leader is not None]
     yield f"{sum(kept)} of {len(kept)}" if kept else "–"

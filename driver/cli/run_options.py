@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from raftmon.adapters.hooks import hooks
 from raftmon.adapters.options import system_option
 from raftmon.adapters.registry import (
     default_workload,
@@ -258,6 +259,7 @@ def check_cells(cells: Iterable[Cell]) -> list[RunPlan]:
             config = config_of(options.parse_args(list(cell.options)))
             plans.append(make_plan(config))
             provide(plans[-1])
+            hooks(plans[-1].cluster_spec.make_adapter()).check_settings(plans[-1].topology)
         except InputError as error:
             raise InputError(f"{cell.key}: {error}") from error
     return plans

@@ -109,7 +109,7 @@ def main(arguments: argparse.Namespace) -> int:
         else:
             show(summary_table(entries), 140)
             print(f"{len(rows)} of {sweep.matrix.count} runs; every run is a row of {sweep.folder / 'runs.csv'}")
-        return exit_status([row for _, row in entries], sweep.matrix.count)
+        return exit_status([row.verdict for _, row in entries], sweep.matrix.count)
 
 
 def _run_missing(arguments: argparse.Namespace, sweep: Sweep, timeout_s: float) -> None:

@@ -100,7 +100,9 @@ class ScenarioAnswers:
         self._by_version: dict[str, VersionResult] = {}
         self._build_errors: dict[str, str] = {}
 
-        self._ledger = Ledger(pool.store / FOLDER / "answers.sqlite")
+        # All scenarios share the file, and different ones may be bisected at the same time.
+        own_rows = hashlib.sha256(repr((loaded.scenario.name, self._code_digest)).encode()).hexdigest()[:8]
+        self._ledger = Ledger(pool.store / FOLDER / "answers.sqlite", part=own_rows)
         self._last_seeds: Counter[str] = Counter()
         self._ledger_names: dict[str, str] = {}
         self._load_attempts()

@@ -12,10 +12,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
-from raftmon.driver.trials.ledger import digest_trials, open_ledger
+from raftmon.driver.trials.ledger import Ledger, digest_trials
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.rows import RunRow, find_median_outage
 from raftmon.driver.trials.run_trial import RunTrial
+from raftmon.driver.trials.series import SeriesPaths, open_series
 from raftmon.driver.trials.trial_pool import TrialPool
 
 FEWEST_RUNS = 5
@@ -93,9 +94,10 @@ class ChangeCheck:
         config = self.config
         batch = config.plan_runs(config.faults, config.runs)
         name = f"change-check-{digest_trials(batch, (config.base, config.change))}"
+        cells = [trial.cell for trial in batch]
         with (
             TrialPool(config.store, say, dask=config.dask) as pool,
-            open_ledger(config.store, name, resume=config.resume) as ledger,
+            open_series(SeriesPaths(config.store, name), cells, Ledger, say, resume=config.resume) as ledger,
         ):
             while batch:
                 for number, (cell, row) in enumerate(ledger.complete(batch, pool), 1):

@@ -14,10 +14,11 @@ from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.storage.fault_record import ReceiptRow
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.trials.ledger import digest_trials, open_ledger
+from raftmon.driver.trials.ledger import Ledger, digest_trials
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.rows import RunRow
 from raftmon.driver.trials.run_trial import RunTrial, read_details
+from raftmon.driver.trials.series import SeriesPaths, open_series
 from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.driver.workloads.registry import members_of
 from raftmon.setup.binaries.release_numbers import line_of
@@ -114,9 +115,10 @@ class UpgradeCheck:
         time_limit_s = max(stage.duration_s for stage in self.stages) + _SPARE_S
         trials = [RunTrial(cell=cell, time_limit_s=time_limit_s, measure=judge_steps) for cell in self.cells]
         name = f"upgrade-check-{digest_trials(trials, (config.old, config.new))}"
+        cells = [trial.cell for trial in trials]
         with (
             TrialPool(config.store, say, jobs=config.jobs, dask=config.dask) as pool,
-            open_ledger(config.store, name, resume=config.resume) as ledger,
+            open_series(SeriesPaths(config.store, name), cells, Ledger, say, resume=config.resume) as ledger,
         ):
             for cell, row in ledger.complete(trials, pool):
                 verdict, why = judge_stage(row)

@@ -19,9 +19,10 @@ from raftmon.driver.scenarios.runner import (
     to_reproduce,
 )
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.trials.ledger import Entry, Ledger, open_ledger
+from raftmon.driver.trials.ledger import Entry, Ledger
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.series import SeriesPaths, open_series
 from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.util.grouping import group_pairs
 
@@ -50,14 +51,16 @@ def reproduce_scenarios(
     """Run the missing attempts, and return each scenario with its result. ``say`` gets the progress."""
     results = [(loaded, to_reproduce(loaded, config.affected, config.control)) for loaded in config.scenarios]
     call = name_call(results)
+    planned = plan_attempts(results, config.repeat, config.seed, config.only)
+    paths = SeriesPaths(config.store, f"reproduce-{call}")
     with (
         TrialPool(config.store, say, jobs=config.jobs, dask=config.dask) as pool,
-        open_ledger(config.store, f"reproduce-{call}", resume=config.resume) as ledger,
+        open_series(paths, [attempt.cell for attempt in planned], Ledger, say, resume=config.resume) as ledger,
     ):
         if config.resume and not ledger.read_entries():
             import_older_call(ledger, call, config.store)
         earlier = ledger.read_entries()
-        wanted = _keep_kills(plan_attempts(results, config.repeat, config.seed, config.only), earlier)
+        wanted = _keep_kills(planned, earlier)
         missing = ledger.select_missing(wanted, retry=AttemptOutcome.NOT_SET_UP)
 
         progress = _Progress(results, len(wanted), pool.jobs, say)

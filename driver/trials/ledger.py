@@ -8,6 +8,8 @@ is written here as soon as it is known, and has all that the command's decision 
 from __future__ import annotations
 
 import contextlib
+import errno
+import fcntl
 import hashlib
 import os
 import sqlite3
@@ -23,13 +25,11 @@ from raftmon.driver.trials.older_ledgers import complete_row
 from raftmon.driver.trials.rows import JSON_COLUMNS, RunRow
 from raftmon.driver.trials.trial import Trial
 from raftmon.driver.trials.trial_pool import AnyTrial, TrialPool
-from raftmon.setup.errors import InputError
+from raftmon.setup.errors import InputError, is_full
 from raftmon.setup.util.format_versions import check_format, keep_copy
 
-LEDGER_FORMAT = 5
+LEDGER_FORMAT = 6
 """The ``user_version`` of the database. Each format has added columns. In the first releases the number was 0."""
-FOLDER = "ledgers"
-"""The folder in the store for the ledgers of commands that have no folder of their own."""
 
 
 def _list_columns(record_type: type[msgspec.Struct]) -> dict[str, str]:
@@ -42,7 +42,7 @@ def _list_columns(record_type: type[msgspec.Struct]) -> dict[str, str]:
     return columns
 
 
-_COLUMNS = {"key": "TEXT PRIMARY KEY", **_list_columns(Cell), **_list_columns(RunRow)}
+_COLUMNS = {"key": "TEXT PRIMARY KEY", **_list_columns(Cell), **_list_columns(RunRow), "plan": "TEXT"}
 del _COLUMNS["options"]  # they may contain a secret
 
 
@@ -54,28 +54,33 @@ class Entry(NamedTuple):
 
 
 class Ledger:
-    """The rows of one command, at most one for each cell. The file is in a folder of the store."""
+    """The rows of one series, at most one for each cell. The file is in a folder of the store."""
 
-    def __init__(self, path: Path) -> None:
-        """Open or create the file. Missing columns are added, after a backup. Raises InputError if it is no ledger."""
+    def __init__(self, path: Path, *, part: str = "", read_only: bool = False) -> None:
+        """Open or create the file, and lock it or its ``part``. Missing columns are added, after a backup.
+
+        A ledger that is ``read_only`` is neither locked nor changed. Raises InputError if it is in use, or no ledger.
+        """
         self.path = path
+        self.plan: str | None = None
+        """A digest of all trials of the command. It is stored with each new row, so that ``--resume`` finds them."""
         self._store = path.parent.parent
-        try:
-            path.parent.mkdir(parents=True, exist_ok=True)
-        except OSError as error:
-            raise InputError(
-                f"the store {self._store} cannot be written ({error.strerror}): give --store another"
-            ) from error
+        is_writable = os.access(path, os.W_OK) and os.access(path.parent, os.W_OK)
+        self._is_protected = read_only or (path.exists() and not is_writable)
 
-        self._is_protected = path.exists() and not (os.access(path, os.W_OK) and os.access(path.parent, os.W_OK))
-        try:
-            self._connection = _copy_into_memory(path) if self._is_protected else sqlite3.connect(path)
-            self._connection.row_factory = sqlite3.Row
-            self._create_or_migrate()
-        except sqlite3.OperationalError as error:
-            raise InputError(f"cannot use {path} ({error}): check its permissions and its disk") from error
-        except sqlite3.Error as error:
-            raise InputError(f"{path} is not a ledger of raftmon ({error}): remove it") from error
+        with contextlib.ExitStack() as stack:
+            if not self._is_protected:
+                stack.enter_context(lock_ledger(path, part))
+            try:
+                self._connection = _copy_into_memory(path) if self._is_protected else sqlite3.connect(path)
+                stack.callback(self._connection.close)
+                self._connection.row_factory = sqlite3.Row
+                self._create_or_migrate()
+            except sqlite3.OperationalError as error:
+                raise InputError(f"cannot use {path} ({error}): check its permissions and its disk") from error
+            except sqlite3.Error as error:
+                raise InputError(f"{path} is not a ledger of raftmon ({error}): remove it") from error
+            self._resources = stack.pop_all()
 
     def __enter__(self) -> Self:
         return self
@@ -84,8 +89,8 @@ class Ledger:
         self.close()
 
     def close(self) -> None:
-        """Close the file."""
-        self._connection.close()
+        """Close the file, and release its lock."""
+        self._resources.close()
 
     def select_missing(self, trials: Iterable[AnyTrial], *, retry: str = "") -> list[AnyTrial]:
         """Return the trials without a row, or with the verdict ``retry``. Raises InputError if no row can be added."""
@@ -108,19 +113,18 @@ class Ledger:
             yield Entry(trial.cell, row)
 
     def add(self, cell: Cell, row: RunRow) -> None:
-        """Store a cell's row durably. It replaces an earlier row of that cell."""
+        """Store a cell's row durably. It replaces only the row of a trial that was repeated after a failure."""
         self._require_writable()
         values = {"key": cell.key, **{name: getattr(cell, name) for name in CELL_COLUMNS}, **row.columns()}
         values |= {name: msgspec.json.encode(getattr(row, name)).decode() for name in JSON_COLUMNS}
+        values["plan"] = self.plan
         placeholders = ", ".join(f":{name}" for name in values)
         with self._connection:
             self._connection.execute(f"REPLACE INTO runs ({', '.join(values)}) VALUES ({placeholders})", values)
 
-    def clear(self) -> None:
-        """Remove all rows."""
-        self._require_writable()
-        with self._connection:
-            self._connection.execute("DELETE FROM runs")
+    def list_plans(self) -> dict[str, str | None]:
+        """Return the ``plan`` of each row, by the key of its cell."""
+        return dict(self._connection.execute("SELECT key, plan FROM runs").fetchall())
 
     def read_entries(self) -> list[Entry]:
         """Return all rows, in the order of their cells. Raises InputError if one is damaged."""
@@ -183,21 +187,29 @@ def _copy_into_memory(path: Path) -> sqlite3.Connection:
 
 
 @contextlib.contextmanager
-def open_ledger(store: Path, name: str, *, resume: bool) -> Iterator[Ledger]:
-    """Yield the ledger with this name, which is emptied unless the command is to ``resume``."""
-    with Ledger(store / FOLDER / f"{name}.sqlite") as ledger, offering_resume():
-        if not resume:
-            ledger.clear()
-        yield ledger
+def lock_ledger(path: Path, part: str = "") -> Iterator[None]:
+    """Keep other commands out of a ledger, or out of a ``part`` of its rows. Raises InputError if it is in use.
 
-
-@contextlib.contextmanager
-def offering_resume() -> Iterator[None]:
-    """Tell a user who interrupts the block how to go on."""
-    try:
+    The lock is on a file beside it, because on NFS a lock on the ledger itself would conflict with SQLite's own.
+    """
+    lock_path = path.with_name(f".{path.name}{part and '.'}{part}.lock")
+    with contextlib.ExitStack() as stack:
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            lock = stack.enter_context(lock_path.open("a"))
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)  # released by the kernel, however the command ends
+        except BlockingIOError:
+            raise InputError(
+                f"another command is making these runs in {path.parent.parent}: wait for it, or give --store another"
+            ) from None
+        except OSError as error:
+            if is_full(error):
+                raise
+            if error.errno not in (errno.EACCES, errno.EROFS):  # a write-protected ledger can still be read
+                raise InputError(
+                    f"the store {path.parent.parent} cannot be written ({error.strerror}): give --store another"
+                ) from error
         yield
-    except KeyboardInterrupt:
-        raise KeyboardInterrupt("the same command with --resume continues it") from None
 
 
 def digest_trials(trials: Iterable[Trial], servers: Iterable[str]) -> str:

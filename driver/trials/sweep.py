@@ -30,6 +30,7 @@ from raftmon.setup.util.secret_rule import find_secrets
 from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
 from raftmon.setup.util.shell_commands import find_option_values
 
+LEDGER = "ledger.sqlite"
 MATRIX = "matrix.json"
 PRIVATE_MATRIX = "private-matrix.json"
 """Takes the place of ``MATRIX`` in a sweep with a secret and a program, whose arguments may spell it in any way."""
@@ -52,9 +53,10 @@ class Sweep(Ledger):
     """A sweep on disk: its matrix, and the rows of the runs that have ended."""
 
     def __init__(self, folder: Path, stored: StoredMatrix) -> None:
-        super().__init__(folder / "ledger.sqlite")
+        super().__init__(folder / LEDGER)
         self.folder = folder
         self.matrix = stored.change()
+        self.fail_over = stored.fail_over
         self._first_options = [] if stored.peers == DEFAULT_PEERS else ["--peers", stored.peers]
         if stored.fail_over:
             self._first_options.append("--fail-over")
@@ -119,11 +121,6 @@ def locate_sweep(store: Path, prefix: str, matrix: Matrix) -> Path:
                 if _identify(_read_matrix(_locate_matrix(other))) == _identify(matrix):
                     return other
     return folder
-
-
-def began_with_fail_over(folder: Path) -> bool:
-    """Return ``fail_over`` of the sweep in a folder. Raises InputError if its matrix is damaged."""
-    return _read_matrix(_locate_matrix(folder)).fail_over
 
 
 def _locate_matrix(folder: Path) -> Path:

@@ -35,12 +35,11 @@ _MEDIANS = (
 _VERDICTS = ("valid", "invalid", "unknown", "error")
 
 
-def exit_status(rows: Sequence[RunRow], count: int) -> int:
+def exit_status(verdicts: Sequence[str], count: int) -> int:
     """Return 0 if all runs are valid, 1 if one is invalid, else 2: some are unknown, failed or missing."""
-    verdicts = [row.verdict for row in rows]
     if "invalid" in verdicts:
         return EXIT_INVALID
-    return EXIT_VALID if len(rows) == count and set(verdicts) == {"valid"} else EXIT_UNKNOWN
+    return EXIT_VALID if len(verdicts) == count and set(verdicts) == {"valid"} else EXIT_UNKNOWN
 
 
 def flatten_entry(entry: Entry) -> dict[str, Any]:

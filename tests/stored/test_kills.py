@@ -90,7 +90,7 @@ def test_a_sweep_goes_on_with_the_kill_that_it_began_with(tmp_path):
 def test_a_comparison_finds_the_ledger_that_spelled_out_its_kill(tmp_path):
     stored = msgspec.json.decode(COMPARISON.read_bytes(), type=Matrix)
     todays = stored.change(faults=tuple(FAILURES[name] for name in COMPARED))
-    assert locate_comparison(todays, tmp_path).name == f"compare-{todays.digest}"
+    assert locate_comparison(todays, tmp_path).list_stored() == []
 
     (tmp_path / "compare-ef7cf07e").mkdir()
-    assert locate_comparison(todays, tmp_path).name == "compare-ef7cf07e"
+    assert locate_comparison(todays, tmp_path).list_stored() == [tmp_path / "compare-ef7cf07e" / "ledger.sqlite"]

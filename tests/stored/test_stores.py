@@ -104,7 +104,7 @@ def test_the_kept_messages_of_format_4_name_the_rules_that_changed_them(tmp_path
     assert dict(messages.execute("SELECT kind, rule FROM forged").fetchall()) == {"MsgTimeoutNow": "r2"}
 
 
-@pytest.mark.parametrize("number", [2, 3, 4, 5])
+@pytest.mark.parametrize("number", [2, 3, 4, 5, 6])
 def test_the_kept_ledger_of_each_format_opens_whole(tmp_path: Path, number: int) -> None:
     path = Path(shutil.copy(Path(__file__).with_name("formats") / f"ledger-{number}.sqlite", tmp_path))
     with contextlib.closing(Ledger(path)) as ledger:

@@ -27,9 +27,10 @@ from raftmon.driver.scenarios.experiments.published import (
 from raftmon.driver.scenarios.experiments.tables import format_seconds, read_csv, write_csv
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentSettings
 from raftmon.driver.storage.output_kinds import has_content
-from raftmon.driver.trials.ledger import Entry, Ledger, open_ledger
+from raftmon.driver.trials.ledger import Entry, Ledger
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.rows import RunRow
+from raftmon.driver.trials.series import FOLDER, SeriesPaths, open_series
 from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.process.limits import START_S
 from raftmon.setup.util.atomic_write import write_whole
@@ -65,10 +66,14 @@ def run_campaign(config: CampaignConfig, say: Callable[[str], None]) -> list[Exp
         if reasons := set(filter(None, objections)):
             say(f"{system.label}: no scenario of five nodes: {', '.join(reasons)}")
 
-    with TrialPool(config.store, jobs=config.jobs, dask=config.dask) as pool, _open_results(config) as ledger:
+    attempts = list(_plan_attempts(config))
+    with (
+        TrialPool(config.store, jobs=config.jobs, dask=config.dask) as pool,
+        _open_results(config, [attempt.cell for attempt in attempts], say) as ledger,
+    ):
         if earlier := ledger.read_entries():
             say(f"{counted(len(earlier), 'run')} there already: --cut, --after and --seed apply only to new runs")
-        missing = ledger.select_missing(_plan_attempts(config), retry=_NOT_SET_UP)
+        missing = ledger.select_missing(attempts, retry=_NOT_SET_UP)
 
         for number, (attempt, row) in enumerate(pool.map(_stop_in_time(missing, config.stop_after_s)), 1):
             result = _make_result(attempt.cell, row)
@@ -77,25 +82,60 @@ def run_campaign(config: CampaignConfig, say: Callable[[str], None]) -> list[Exp
                 write_whole(config.csv, write_csv(_read_results(ledger)))  # so that an interruption loses nothing
             say(f"{number} of {len(missing)}: {result.scenario} on {result.system}: {_describe_result(result)}")
         results = _read_results(ledger)
+        if config.csv is not None and results and not has_content(config.csv):  # --resume found all of them
+            write_whole(config.csv, write_csv(results))
 
     system_order = [cell.system for cell, _ in earlier] + [system.label for system in config.systems]
     return sorted(results, key=lambda result: system_order.index(result.system))
 
 
 @contextlib.contextmanager
-def _open_results(config: CampaignConfig) -> Iterator[Ledger]:
-    """Yield the ledger with the results that count. The user may have edited or moved a CSV file, so that file wins."""
-    name = "compare-scenarios"
-    if config.csv is not None:
-        name += "-" + hashlib.sha256(bytes(config.csv.resolve())).hexdigest()[:8]
+def _open_results(config: CampaignConfig, cells: Sequence[Cell], say: Callable[[str], None]) -> Iterator[Ledger]:
+    """Yield the ledger with the results that count.
 
-    with open_ledger(config.store, name, resume=config.resume and config.csv is None) as ledger:
-        csv = config.csv
-        if csv is None and config.resume and not ledger.read_entries():
-            csv = config.store / "compared.csv"  # releases up to 1.4 had this file in place of a ledger
-        if csv is not None and has_content(csv):
-            _import_results(ledger, read_csv(read_user_text(csv), str(csv)))
+    The user may have edited or moved a CSV file, so that file wins: its rows begin a new series.
+    """
+    paths = SeriesPaths(config.store, f"compare-scenarios-{_digest_settings(config)}")
+    if config.csv is not None and has_content(config.csv):
+        with open_series(paths, cells, Ledger, lambda _text: None, resume=False) as ledger:
+            _import_results(ledger, _read_table(config.csv))
+            yield ledger
+        return
+
+    with open_series(paths, cells, Ledger, say, resume=config.resume) as ledger:
+        if config.resume and config.csv is None and not ledger.read_entries():
+            _import_results(ledger, _find_older_results(config))
         yield ledger
+
+
+def _digest_settings(config: CampaignConfig) -> str:
+    """Return a short name for what the series of a campaign share: their CSV file, or else all but ``repeat``."""
+    if config.csv is not None:
+        identity = bytes(config.csv.resolve())
+    else:
+        identity = msgspec.json.encode([sorted(_list_pairs(config)), config.cut_s, config.after_s, config.seed])
+    return hashlib.sha256(identity).hexdigest()[:8]
+
+
+def _list_pairs(config: CampaignConfig) -> set[tuple[str, str]]:
+    return {(experiment.name, system.label) for experiment, system in product(config.experiments, config.systems)}
+
+
+def _find_older_results(config: CampaignConfig) -> list[ExperimentResult]:
+    """Return the results in the one file that earlier releases had for all campaigns, if some are of this campaign."""
+    ledger_path = config.store / FOLDER / "compare-scenarios.sqlite"  # release 2.0
+    csv = config.store / "compared.csv"  # releases up to 1.4
+    results = []
+    if ledger_path.exists():
+        with Ledger(ledger_path, read_only=True) as ledger:
+            results = _read_results(ledger)
+    if not results and has_content(csv):
+        results = _read_table(csv)
+    return results if _list_pairs(config) & {(result.scenario, result.system) for result in results} else []
+
+
+def _read_table(csv: Path) -> list[ExperimentResult]:
+    return read_csv(read_user_text(csv), str(csv))
 
 
 def _import_results(ledger: Ledger, results: Sequence[ExperimentResult]) -> None:

@@ -66,7 +66,7 @@ class Measurements:
     @property
     def is_lower_bound(self) -> bool:
         """Whether the outage may have been longer than ``whole_outage_ms``."""
-        return self.outage_at_least or not self.longest_outage_ms
+        return self.outage_at_least or self.longest_outage_ms is None
 
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> Measurements:

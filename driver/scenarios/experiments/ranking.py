@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from itertools import combinations
 from typing import NamedTuple
 
 from raftmon.driver.quantities import enumerated
@@ -71,27 +72,35 @@ def rank_systems(samples: Mapping[str, Sample], measure: Measure = FAILOVER, exp
 
 
 def _compare_pairs(samples: Mapping[str, Sample], measure: Measure, tests: int) -> list[str]:
-    """Return a clause for each system that beats others, and one for the pairs that the runs cannot tell apart."""
+    """Return a clause for each system that beats others, and clauses for the pairs that the runs cannot tell apart."""
     runs = max(sample.runs for sample in samples.values())
     significance = (_SIGNIFICANCE_OF_FEW if runs < ENOUGH_RUNS else _SIGNIFICANCE_OF_ENOUGH) / tests
     clauses = []
-    open_pairs = math.comb(len(samples), 2)
+    open_pairs = set(map(frozenset, combinations(samples, 2)))
     for system, sample in samples.items():
         if slower := [other for other in samples if _compute_p_value(sample, samples[other]) <= significance]:
             clauses.append(f"{system} {measure.is_better} than {enumerated(slower)}")
-            open_pairs -= len(slower)
+            open_pairs -= {frozenset((system, other)) for other in slower}
     if not open_pairs:
         return clauses
-
-    if runs >= ENOUGH_RUNS:
-        pairs = " between the other pairs" if clauses else ""
-        return [*clauses, f"{runs} runs of each show no difference of the {measure.noun}s{pairs}"]
 
     fewest = 1
     while 1 / math.comb(2 * fewest, fewest) > significance:  # the p-value of runs that do not overlap at all
         fewest += 1
-    question = "the other pairs apart" if clauses else f"which {measure.is_better}"
-    return [*clauses, f"these runs cannot tell {question}: use --repeat {fewest if runs < fewest else ENOUGH_RUNS}"]
+    if runs < ENOUGH_RUNS:
+        question = "the other pairs apart" if clauses else f"which {measure.is_better}"
+        advised_runs = fewest if runs < fewest else ENOUGH_RUNS
+        return [*clauses, f"these runs cannot tell {question}: use --repeat {advised_runs}"]
+
+    # The test gets only the runs with a length. With too few of them, it would miss even the largest difference.
+    counts = {name: len(each.lengths_ms) for name, each in samples.items() if any(name in pair for pair in open_pairs)}
+    if scarce := [system for system, count in counts.items() if count < fewest]:
+        clauses.append(f"{enumerated(scarce)} had too few {measure.noun}s to compare")
+    if tested := [counts[system] for pair in open_pairs if pair.isdisjoint(scarce) for system in pair]:
+        evidence = f"{runs} runs of each" if min(tested) == runs else f"{min(tested)} or more measured runs of each"
+        pairs = " between the other pairs" if clauses else ""
+        clauses.append(f"{evidence} show no difference of the {measure.noun}s{pairs}")
+    return clauses
 
 
 def _compute_p_value(faster: Sample, slower: Sample) -> float:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import math
-import shutil
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -22,12 +21,13 @@ from raftmon.driver.histories.outages import answer_times, longest_silence_ms
 from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES, TIMERS_OF_2021
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import Results
-from raftmon.driver.trials.ledger import Entry, offering_resume
+from raftmon.driver.trials.ledger import Entry
 from raftmon.driver.trials.matrix import Cell, Matrix, asked_system
 from raftmon.driver.trials.older_ledgers import spell_as_formerly, spell_as_today
 from raftmon.driver.trials.rows import RunRow
 from raftmon.driver.trials.run_trial import RunTrial, read_details
-from raftmon.driver.trials.sweep import locate_sweep, open_sweep
+from raftmon.driver.trials.series import SeriesPaths, open_series
+from raftmon.driver.trials.sweep import Sweep, locate_sweep, open_sweep
 from raftmon.driver.trials.trial_pool import TrialPool
 from raftmon.setup.binaries.servers import spec_of
 
@@ -76,6 +76,7 @@ class ComparedRun(Observation, frozen=True, kw_only=True):
             "longest_failover_ms": self.failover_ms,
             "failover_unfinished": self.is_unfinished,
             "kept_leader": self.kept_leader,
+            "terms": self.row.terms,
         }
 
 
@@ -101,26 +102,34 @@ class Comparison:
         return _EXPERIMENT_OF_FAULT.get(fault, fault)
 
 
-def locate_comparison(matrix: Matrix, store: Path) -> Path:
-    """Return the folder with the ledger of a comparison, which an earlier release may have begun."""
-    folder = locate_sweep(store, "compare", spell_as_formerly(matrix))
-    return folder if folder.exists() else locate_sweep(store, "compare", matrix)
+class ObservedSeries(NamedTuple):
+    """The runs of a comparison, the folder with their ledger, and whether that gave them clients that fail over."""
+
+    runs: Sequence[ComparedRun]
+    folder: Path
+    fail_over: bool
+
+
+def locate_comparison(matrix: Matrix, store: Path) -> SeriesPaths:
+    """Return where the series of a comparison are. An earlier release may have begun the first one."""
+    folders = (locate_sweep(store, "compare", each) for each in (spell_as_formerly(matrix), matrix))
+    former_name = next((folder.name for folder in folders if folder.exists()), None)
+    return SeriesPaths(store, f"compare-{matrix.digest}", has_folder=True, former_name=former_name)
 
 
 def observe_systems(
     comparison: Comparison, pool: TrialPool, say: Callable[[str], None], *, resume: bool
-) -> list[ComparedRun]:
-    """Run every system with every fault and seed, and return the measurements. ``resume`` keeps earlier runs."""
+) -> ObservedSeries:
+    """Run every system with every fault and seed, and return the measurements. ``resume`` counts earlier runs."""
     matrix = comparison.matrix
-    if not resume:
-        shutil.rmtree(locate_comparison(matrix, pool.store), ignore_errors=True)  # the ledger, but not the runs
-    folder = locate_comparison(matrix, pool.store)
-    is_begun = folder.exists()
 
-    sweep = open_sweep(
-        pool.store, folder.name, None if is_begun else matrix, resume=is_begun, fail_over=comparison.has_reckons_clients
-    )
-    with sweep, offering_resume():
+    def open_ledger(path: Path) -> Sweep:
+        if path.parent.exists():
+            return open_sweep(pool.store, path.parent.name, None, resume=True)
+        return open_sweep(pool.store, path.parent.name, matrix, resume=False, fail_over=comparison.has_reckons_clients)
+
+    cells = [*matrix.cells(), *spell_as_formerly(matrix).cells()]
+    with open_series(locate_comparison(matrix, pool.store), cells, open_ledger, say, resume=resume) as sweep:
         missing = sweep.select_missing(map(comparison.plan_trial, sweep.list_cells()), retry="error")
         say(f"{matrix.count} runs, {len(missing)} to do")
         for cell, row, progress in sweep.run(pool, missing):
@@ -128,7 +137,8 @@ def observe_systems(
                 raise row.to_error()
             experiment = "" if comparison.fault else f"{comparison.name_experiment(cell)} on "
             say(f"{experiment}{cell.system}, seed {cell.seed}: {row.verdict} ({progress})")
-        return [_make_compared_run(comparison, entry) for entry in sweep.read_entries()]
+        runs = [_make_compared_run(comparison, entry) for entry in sweep.read_entries()]
+    return ObservedSeries(runs, sweep.folder, sweep.fail_over)
 
 
 def _make_compared_run(comparison: Comparison, entry: Entry) -> ComparedRun:

@@ -41,7 +41,7 @@ def test_one_with_a_column_fewer_is_copied_and_goes_on(ledger: Path):
     opened.add(CELLS[1], RunRow(verdict="invalid", terms=4))
     assert [(row.verdict, row.terms) for _, row in opened.read_entries()] == [("valid", None), ("invalid", 4)]
     opened.close()
-    assert [file.name for file in sorted(ledger.parent.iterdir())] == ["ledger.sqlite", "ledger.sqlite.format-0"]
+    assert [file.name for file in sorted(ledger.parent.glob("ledger*"))] == ["ledger.sqlite", "ledger.sqlite.format-0"]
     assert len(before) == (ledger.parent / "ledger.sqlite.format-0").stat().st_size
 
 
@@ -50,7 +50,7 @@ def test_one_of_the_first_releases_is_left_as_it_is(ledger: Path):
     before = ledger.read_bytes()
     Ledger(ledger).close()
     assert ledger.read_bytes() == before
-    assert [file.name for file in ledger.parent.iterdir()] == ["ledger.sqlite"]
+    assert [file.name for file in ledger.parent.glob("ledger*")] == ["ledger.sqlite"]
 
 
 def test_one_of_a_newer_raftmon_is_refused_with_both_numbers(ledger: Path):
@@ -78,7 +78,7 @@ def test_a_write_protected_one_is_read_and_takes_no_run(ledger: Path, monkeypatc
         assert [(row.verdict, row.outage_at_least) for _, row in opened.read_entries()] == [("valid", None)]
         with pytest.raises(InputError, match="is write-protected"):
             opened.add(CELLS[1], RunRow(verdict="valid"))
-    assert [file.read_bytes() for file in ledger.parent.iterdir()] == [before]
+    assert [file.read_bytes() for file in ledger.parent.glob("ledger*")] == [before]
 
 
 def test_a_migration_that_fails_half_way_changes_nothing(ledger: Path, monkeypatch):

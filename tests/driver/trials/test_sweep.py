@@ -52,9 +52,9 @@ def test_what_was_interrupted_goes_on_where_it_was(tmp_path: Path, monkeypatch) 
     with open_sweep(tmp_path, None, MATRIX, resume=False) as sweep, pytest.raises(KeyboardInterrupt):
         run_missing(sweep)
     with open_sweep(tmp_path, f"sweep-{MATRIX.digest}", None, resume=True) as sweep:
-        assert exit_status(read_rows(sweep), MATRIX.count) == 2
+        assert exit_status([row.verdict for row in read_rows(sweep)], MATRIX.count) == 2
         run_missing(sweep)
-        assert exit_status(read_rows(sweep), MATRIX.count) == 0
+        assert exit_status([row.verdict for row in read_rows(sweep)], MATRIX.count) == 0
     assert begun == [0, 1, 2, 3, 4, 4, 5]
 
 
@@ -86,7 +86,7 @@ def test_a_sweep_is_neither_begun_twice_nor_mixed_with_another(tmp_path: Path) -
     [(["valid"] * 2, 0), (["valid", "invalid"], 1), (["valid", "unknown"], 2), (["valid", "error"], 2), (["valid"], 2)],
 )
 def test_the_exit_status_is_that_of_the_worst_run(verdicts: list[str], status: int) -> None:
-    assert exit_status([row(verdict) for verdict in verdicts], 2) == status
+    assert exit_status(verdicts, 2) == status
 
 
 def test_a_run_disturbed_by_others_is_done_again_alone_and_fewer_run_at_once(tmp_path: Path, monkeypatch) -> None:

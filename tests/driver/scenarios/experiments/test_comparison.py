@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.driver.cli import main
 from raftmon.driver.scenarios.experiments.campaign import CampaignConfig, run_campaign
 from raftmon.driver.scenarios.experiments.published import Contender, contender, experiment
 from raftmon.driver.scenarios.experiments.tables import read_csv, write_csv
@@ -91,3 +92,50 @@ def test_a_round_that_a_file_has_twice_counts_twice_and_a_failed_one_is_repeated
 
     assert seeds == ["1"]
     assert sorted(result.round for result in results if result.measured) == [0, 1, 2]
+
+
+def test_resume_finds_its_campaign_whatever_ran_in_between(tmp_path, seeds):
+    first = make_config(tmp_path, repeat=2)
+    results = run_campaign(first, say_nothing)
+    for other in ({"experiments": [experiment("deaf-leader")]}, {"cut_s": 20.0, "resume": True}, {"repeat": 0}):
+        run_campaign(replace(first, **other), say_nothing)
+    assert len(seeds) == 6
+
+    assert run_campaign(replace(first, resume=True), say_nothing) == results
+    assert len(seeds) == 6
+
+
+def test_the_rows_of_a_removed_csv_file_can_be_resumed(tmp_path, seeds):
+    config = make_config(tmp_path, csv=tmp_path / "runs.csv")
+    run_campaign(config, say_nothing)
+    content = config.csv.read_text()
+    config.csv.unlink()
+
+    run_campaign(replace(config, resume=True), say_nothing)
+    assert (seeds, config.csv.read_text()) == (["1"], content)
+
+
+def test_the_shared_ledger_of_release_2_is_resumed_only_by_its_own_experiments(tmp_path, seeds):
+    config = make_config(tmp_path, resume=True)
+    results = run_campaign(config, say_nothing)
+    (ledger,) = tmp_path.glob("ledgers/*.sqlite")
+    ledger.rename(ledger.with_name("compare-scenarios.sqlite"))
+
+    assert (run_campaign(config, say_nothing), seeds) == (results, ["1"])
+    (other,) = run_campaign(replace(config, experiments=[experiment("deaf-leader")]), say_nothing)
+    assert other.scenario == "deaf-leader"
+
+
+@pytest.mark.parametrize(("verdict", "status"), [("valid", 0), ("invalid", 1), ("unknown", 2)])
+def test_the_table_and_the_status_show_a_bad_verdict(tmp_path, capsys, verdict, status):
+    csv = tmp_path / "runs.csv"
+    csv.write_text(write_csv([replace(MEASURED, verdict="valid"), replace(MEASURED, round=9, verdict=verdict)]))
+    asked = ["compare", "--scenarios=all", "--systems=etcd@3.5.30", "--repeat=0", f"--csv={csv}", f"--store={tmp_path}"]
+    assert main(asked) == status
+    assert (f"{MEASURED.system}, 1 {verdict}" in capsys.readouterr().out) is (verdict != "valid")
+
+
+@pytest.mark.parametrize(("stored_ms", "is_lower_bound"), [(None, True), (0.0, False)])
+def test_a_stored_outage_of_0_is_short_and_not_missing(stored_ms, is_lower_bound):
+    measured = replace(MEASURED.measured, longest_outage_ms=stored_ms, outage_at_least=False)
+    assert measured.is_lower_bound is is_lower_bound

@@ -146,3 +146,19 @@ def test_a_user_who_follows_the_advice_gets_an_answer_and_rarely_a_false_winner(
 
     answers = [follow_advice() for _ in range(500)]
     assert sum("faster than" in answer for answer in answers) <= 35  # 5%, and twice the deviation of so few samples
+
+
+@pytest.mark.parametrize("fast", range(1, 21))
+def test_failovers_without_any_overlap_are_never_called_equal(fast):
+    for slow in range(1, 21):
+        sentence = rank_systems({"a": Sample(20, range(100, 100 + fast)), "b": Sample(20, range(900, 900 + slow))})
+        assert ("faster than" in sentence) != ("too few failovers to compare" in sentence)
+        assert "no difference" not in sentence
+
+
+def test_no_difference_is_said_only_of_the_systems_with_enough_failovers():
+    samples = {"a": Sample(20, [500] * 20), "b": Sample(20, [500] * 12), "c": Sample(20, [500])}
+    assert rank_systems(samples) == (
+        "Result: c had too few failovers to compare; "
+        "12 or more measured runs of each show no difference of the failovers between the other pairs."
+    )

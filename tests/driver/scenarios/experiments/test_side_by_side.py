@@ -21,6 +21,7 @@ from raftmon.driver.scenarios.experiments.reckon import COMPARED
 from raftmon.driver.scenarios.experiments.side_by_side import (
     ComparedRun,
     Observation,
+    ObservedSeries,
     draw_comparison,
     measure_longest_gap_ms,
     observe_run,
@@ -60,7 +61,7 @@ def test_the_figure_has_a_panel_for_each_experiment_and_system_that_was_measured
 
 def test_each_option_has_an_effect_or_a_warning(tmp_path, without_servers, monkeypatch, capsys):
     runs = [replace(RUN, experiment=name, seed=seed) for seed in "12" for name in COMPARED]
-    monkeypatch.setattr(compare, "observe_systems", lambda *_, **__: runs)
+    monkeypatch.setattr(compare, "observe_systems", lambda *_, **__: ObservedSeries(runs, tmp_path, False))
     monkeypatch.chdir(tmp_path)
 
     assert main(["compare", "--systems=etcd", "--json", "--csv=a.csv", "--svg=a.svg", "--cut=3"]) == 0
@@ -328,3 +329,36 @@ def test_reckons_clients_fail_over_unless_the_ledger_began_with_others(tmp_path,
 def test_the_users_own_workload_keeps_the_clients_of_a_run(tmp_path, made):
     main(["compare", f"--store={tmp_path}", "--", "--workload=lock"])
     assert ["--fail-over" in cell.options for cell in made] == [False] * 6
+
+
+def test_a_repeated_comparison_keeps_the_earlier_rows_and_figure(tmp_path, made, capsys):
+    command = ["compare", f"--store={tmp_path}", "--json"]
+    main(command)
+    first = {path: path.read_bytes() for path in tmp_path.glob("compare-*/*")}
+    capsys.readouterr()
+
+    main(command)
+    second = capsys.readouterr()
+    assert "keeps 6 earlier runs" in second.err
+    assert [len(runs) for runs in json.loads(second.out).values()] == [3, 3]
+    assert {path: path.read_bytes() for path in first} == first
+
+    main([*command, "--resume"])
+    assert (capsys.readouterr().out, len(made)) == (second.out, 12)
+
+
+def test_the_terms_are_in_the_files(tmp_path, without_servers, monkeypatch, capsys):
+    fake_runs(monkeypatch, lambda *_: RunRow(verdict="valid", path="gone", terms=12))
+    main(["compare", "--systems=etcd", f"--store={tmp_path}", "--json", f"--csv={tmp_path / 'a.csv'}"])
+    assert [run["terms"] for run in json.loads(capsys.readouterr().out)["etcd"]] == [12] * 3
+    assert [row["terms"] for row in csv.DictReader((tmp_path / "a.csv").read_text().splitlines())] == ["12"] * 3
+
+
+@pytest.mark.parametrize(
+    ("last", "problem"), [("etcd(election_ms=300)", "at least 5 heartbeats"), ("redis(mode=cluster)", "3 masters")]
+)
+def test_settings_that_cannot_start_are_refused_before_the_first_run(tmp_path, made, capsys, last, problem):
+    assert (
+        main(["compare", f"--store={tmp_path}", f"--systems={FAST},{last}", "--", "--fault=kill-n1", "--nodes=2"]) == 64
+    )
+    assert (problem in read_output(capsys)[1], made) == (True, [])
