@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import shutil
 import stat
 import tempfile
 from collections.abc import Iterator
@@ -76,4 +77,9 @@ def _staged(file: Path, name: str) -> Iterator[Path]:
                 os.chown(draft, earlier.st_uid, earlier.st_gid)
             with contextlib.suppress(OSError):  # FAT has no modes
                 draft.chmod(stat.S_IMODE(earlier.st_mode))
-        draft.replace(file)
+        try:
+            draft.replace(file)
+        except OSError as error:
+            if error.errno != errno.EBUSY:
+                raise
+            shutil.copyfile(draft, file)  # it is a mount point, as after docker -v, so only its content can change

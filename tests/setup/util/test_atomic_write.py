@@ -2,6 +2,7 @@
 
 import os
 import stat
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -65,3 +66,16 @@ def test_a_wrong_place_is_bad_input(tmp_path, name):
     with pytest.raises(InputError, match="cannot be written"):
         write_whole(tmp_path / name, "text")
     assert os.listdir(tmp_path) == ["loop"]
+
+
+@pytest.mark.net
+def test_a_file_that_is_mounted_by_itself_gets_the_content(tmp_path):
+    host, mounted = tmp_path / "host", tmp_path / "mounted"
+    host.write_text("earlier and longer")
+    mounted.touch()
+    subprocess.run(["mount", "--bind", host, mounted], check=True)
+    try:
+        write_whole(mounted, "new")
+    finally:
+        subprocess.run(["umount", mounted], check=True)
+    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"host": "new", "mounted": ""}
