@@ -98,6 +98,11 @@ def check_with_initial_values(checker: Checker, history: History, beginnings: Be
     return worst
 
 
+def _name_key(key: Any) -> Any:
+    """Return a key as ``--initial`` names it. A list or a map cannot be the key of a dict."""
+    return str(key) if isinstance(key, list | dict) else key
+
+
 def _failed_write_times(columns: Columns) -> dict[tuple[int, Any], int]:
     """Return when each value was first given to a write that certainly failed: (code of the key, value) -> call."""
     is_write = [FUNCTIONS.get(name) in (WRITE, CAS) for name in columns.f_names]
@@ -154,7 +159,8 @@ def _guess_register_values(history: History) -> Iterator[Any]:
         common = Counter(code for codes in candidates.values() for code in codes)
         yield from (seen.values[code] for code, _ in common.most_common(_MOST_TRIED))
 
-    by_key = {history.columns.keys.objects[key]: seen.values[codes[0]] for key, codes in candidates.items()}
+    keys = history.columns.keys.objects
+    by_key = {_name_key(keys[key]): seen.values[codes[0]] for key, codes in candidates.items()}
     fits_in_option = 0 < len(by_key) <= _MOST_NAMED and None not in by_key
     keys_differ = empty_keys or len(set(map(freeze, by_key.values()))) > 1
     if fits_in_option and keys_differ:
@@ -200,11 +206,11 @@ def _guess_from_early_reads(history: History) -> Iterator[Any]:
         reads = (operation for operation in operations if operation.f in READS and operation.ok)
         early_read = next((read for read in reads if read.end_ns < first_change_ns), None)
         if early_read is not None:
-            initial_by_key[early_read.key] = early_read.value
+            initial_by_key[_name_key(early_read.key)] = early_read.value
         else:
             counter_start = _infer_counter_start(operations)
             if counter_start is not None:
-                initial_by_key[operations[0].key] = counter_start
+                initial_by_key[_name_key(operations[0].key)] = counter_start
 
     if any(initial_by_key.values()):
         if len(set(map(freeze, initial_by_key.values()))) == 1:

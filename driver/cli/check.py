@@ -58,6 +58,7 @@ with deferred_imports():
     from raftmon.driver.analysis.verdict.checks import list_checks
     from raftmon.driver.analysis.verdict.judge import judge
     from raftmon.driver.run.finish import conclude_later
+    from raftmon.driver.storage.node_data import tidy
     from raftmon.driver.storage.private_data import has_private_history, is_private
     from raftmon.driver.storage.quotes import LEFT_OUT
     from raftmon.driver.storage.system_title import format_system_title
@@ -159,6 +160,7 @@ def main(arguments: argparse.Namespace) -> int:
             return _check_file(path, arguments, name_of_input(arguments.what))
 
     path = _find_input(arguments)
+    _free_space(RunFolder(path.resolve()))
     if is_packed_run(path):
         with tempfile.TemporaryDirectory(prefix="raftmon-") as folder:
             return _check_file(unpack(path, Path(folder)).path, arguments, str(path))
@@ -204,6 +206,12 @@ def _check_attached(recording: Recording, arguments: argparse.Namespace) -> int:
         )
         print(f"verdict: {results.valid.value}")
     return results.valid.exit_status
+
+
+def _free_space(folder: RunFolder) -> None:
+    """Free the space that the nodes of a killed run have preallocated. All files read as before."""
+    if folder.is_run and not (folder.is_held or folder.is_live or (folder.path / "nodes").is_symlink()):
+        tidy(folder, valid=False, keep=True)
 
 
 def _finish_judging(folder: RunFolder, arguments: argparse.Namespace) -> None:

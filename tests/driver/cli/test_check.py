@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main
+from raftmon.driver.storage.run_folder import RunFolder
 from tests.support import shared
 
 CORPUS = Path(__file__).parents[1] / "histories" / "corpus"
@@ -174,3 +175,20 @@ def test_a_typing_error_in_an_operation_is_told_and_small_times_are_the_files_ow
     path.write_text("\n".join(lines))
     assert main(["check", str(path)]) == 1
     assert "read -> 1 (80 to 90) was stale" in capsys.readouterr().out
+
+
+def test_the_space_of_a_killed_run_is_freed_and_that_of_a_running_one_is_not(tmp_path):
+    folder = RunFolder.create(tmp_path, "killed")
+    log = folder.path / "nodes" / "wal"
+    content = b"entry" + bytes(8 << 20)
+    log.write_bytes(content)
+    allocated = log.stat().st_blocks
+    command = ["check", str(folder.path)]
+
+    main(command)
+    assert log.stat().st_blocks == allocated
+
+    del folder  # as the end of its process releases it
+    main(command)
+    assert log.stat().st_blocks < allocated / 10
+    assert log.read_bytes() == content
