@@ -8,19 +8,15 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftmon.driver.quantities import check_max_outage
-from raftmon.driver.run.spec import ARRIVALS, LoadSpec
+from raftmon.driver.run.spec import ARRIVALS, MAX_CLIENTS, MAX_HOSTS, LoadSpec, check_rate, check_size
 from raftmon.driver.storage.config import Settings
 from raftmon.driver.storage.private_data import leave_out_arguments
 from raftmon.driver.storage.run_folder import check_name
+from raftmon.driver.workloads.base import MAX_KEYS
 from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import check_start_timeout
 from raftmon.setup.util.mechanisms import check_peers
-
-MOST_NODES = 64  # of a cluster on one host; a link is a pair of them
-MOST_CLIENTS = 10_000
-MOST_KEYS = 1_000_000
-MOST_RATE = 1_000_000  # operations a second
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,14 +24,10 @@ class RunConfig(Settings):
     """The user's request, checked."""
 
     def __post_init__(self) -> None:
-        for option, count, most in (
-            ("--nodes", self.nodes, MOST_NODES),
-            ("--clients", self.clients, MOST_CLIENTS),
-            ("--client-hosts", self.client_hosts, MOST_NODES),
-            ("--keys", self.keys, MOST_KEYS),
-        ):
-            if not 1 <= count <= most:
-                raise InputError(f"{option} is {count}: a run needs at least 1 and takes at most {most:,}")
+        check_size("--nodes", self.nodes)
+        check_size("--clients", self.clients, MAX_CLIENTS)
+        check_size("--client-hosts", self.client_hosts)
+        check_size("--keys", self.keys, MAX_KEYS)
 
         for option, value_s, valid, advice in (
             ("--duration", self.duration_s, 1 <= self.duration_s <= 86_400, "1 s to 24 h"),
@@ -56,8 +48,7 @@ class RunConfig(Settings):
         check_start_timeout(self.start_timeout_s)
         check_peers("--peers", self.peers)
         check_max_outage(self.max_outage_s)
-        if self.rate is not None and not 0 < self.rate <= MOST_RATE:
-            raise InputError(f"--rate is {self.rate:g} a second: give more than 0 and at most {MOST_RATE:,}")
+        check_rate("--rate", self.rate)
         if self.arrival not in ARRIVALS:
             raise InputError(f"unknown --arrival {self.arrival!r} (available: {', '.join(ARRIVALS)})")
         if self.name is not None:
@@ -69,8 +60,8 @@ class RunConfig(Settings):
             raise InputError("--instances and --client-timeout apply to your own program: give --client COMMAND")
         if not self.programs and self.client_user is not None:
             raise InputError("--client-user applies to your own program: give --client COMMAND")
-        if self.instances is not None and not 1 <= self.instances * len(self.programs) <= MOST_NODES:
-            raise InputError(f"--instances is {self.instances}: a run has 1 to {MOST_NODES} instances in all")
+        if self.instances is not None and not 1 <= self.instances * len(self.programs) <= MAX_HOSTS:
+            raise InputError(f"--instances is {self.instances}: a run has 1 to {MAX_HOSTS} instances in all")
         if self.client_timeout_s is not None and self.client_timeout_s <= 0:
             raise InputError(f"--client-timeout is {self.client_timeout_s:g} s: give more than 0 s")
 

@@ -23,6 +23,23 @@ from raftmon.setup.process.limits import START_S
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 
+MAX_HOSTS = 64
+"""The limit of nodes on one machine, and also that of client hosts. A link is a pair of them."""
+MAX_CLIENTS = 10_000
+MAX_RATE = 1_000_000  # operations a second
+
+
+def check_size(name: str, count: int, limit: int = MAX_HOSTS, minimum: int = 1) -> None:
+    """Raise InputError if the option or parameter ``name`` asks for too few or too many of something."""
+    if not minimum <= count <= limit:
+        raise InputError(f"{name} is {count}: a run needs at least {minimum} and takes at most {limit:,}")
+
+
+def check_rate(name: str, rate: float | None) -> None:
+    """Raise InputError if clients cannot send so many operations a second. None is no limit."""
+    if rate is not None and not 0 < rate <= MAX_RATE:
+        raise InputError(f"{name} is {rate:g} a second: give more than 0 and at most {MAX_RATE:,}")
+
 
 @dataclass(frozen=True, slots=True)
 class ClusterSpec:
@@ -75,6 +92,9 @@ class ClusterSpec:
         **fields: Any,
     ) -> Self:
         """Return a spec with equal links. A caller that has the ``adapter`` saves its creation. Raises InputError."""
+        check_size("nodes", nodes)
+        check_size("client_hosts", client_hosts, minimum=0)
+        check_size("spares", spares, minimum=0)
         spec = cls(Topology(()), **fields)
         # Only the monitor translates presented addresses, and some systems cannot use them.
         uses_real_addresses = transparent or not spec.monitored or hooks(adapter or spec.make_adapter()).transparent
@@ -101,7 +121,7 @@ ARRIVALS = ("uniform", "poisson")
 
 @dataclass(frozen=True, slots=True)
 class LoadSpec:
-    """What raftmon's clients send, on any cluster. Raises InputError if the arrival is unknown."""
+    """What raftmon's clients send, on any cluster. Raises InputError for an unknown arrival or past a limit."""
 
     workload: str = "register"
     parameters: Mapping[str, Any] = field(default_factory=dict)
@@ -120,6 +140,8 @@ class LoadSpec:
     """Whether a client moves on to the next of those nodes after a call without an answer."""
 
     def __post_init__(self) -> None:
+        check_size("clients", self.clients, MAX_CLIENTS)
+        check_rate("rate", self.rate)
         if self.arrival not in ARRIVALS:
             raise InputError(f"unknown arrival {self.arrival!r} (available: {', '.join(ARRIVALS)})")
 

@@ -38,3 +38,17 @@ def test_a_load_that_no_client_can_send_is_refused():
         LoadSpec(arrival="never")
     with pytest.raises(InputError, match="node 'n9'"):
         LoadSpec(pin="n1,n9").select_nodes(["n1", "n2"])
+
+
+@pytest.mark.parametrize("name", ["nodes", "client_hosts", "spares"])
+def test_no_cluster_has_more_than_64_hosts_of_a_kind(name):
+    ClusterSpec.star(**{"nodes": 3, name: 64}, transparent=True)
+    with pytest.raises(InputError, match=f"{name} is 65: .* at most 64"):
+        ClusterSpec.star(**{"nodes": 3, name: 65}, transparent=True)
+
+
+@pytest.mark.parametrize(("name", "limit"), [("clients", 10_000), ("rate", 1_000_000)])
+def test_no_load_is_past_the_limits_of_a_run(name, limit):
+    LoadSpec(**{name: limit})
+    with pytest.raises(InputError, match=f"at most {limit:,}"):
+        LoadSpec(**{name: limit + 1})

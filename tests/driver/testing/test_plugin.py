@@ -191,7 +191,7 @@ def test_a_module_can_share_a_cluster_which_ends_with_the_last_test_that_runs(tm
 def test_wrong_options_are_an_error_in_words(tmp_path: Path):
     ended = run_pytest(tmp_path, BAD, "--nodes", "0")
     assert ended.returncode == 1
-    assert "a cluster has 1 to 250 nodes, not 0" in ended.stdout
+    assert "nodes is 0: a run needs at least 1 and takes at most 64" in ended.stdout
 
 
 def test_a_server_that_there_is_not_is_one_sentence(tmp_path: Path):
