@@ -22,6 +22,7 @@ from raftmon.setup.errors import EXIT_INTERNAL, InputError, RaftmonError
 from raftmon.setup.plugins.registry import is_file
 from raftmon.setup.process.forking import preload
 from raftmon.setup.process.limits import lasting_imports
+from raftmon.setup.process.user_threads import abandon_threads_at_exit
 from raftmon.setup.util.optional_imports import hide_module
 
 
@@ -72,4 +73,5 @@ def main(argv: Sequence[str]) -> int:
 
 
 if __name__ == "__main__":
+    abandon_threads_at_exit()
     raise SystemExit(main(sys.argv[1:]))

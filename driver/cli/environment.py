@@ -20,11 +20,14 @@ from raftmon.setup.util.temporary_folder import remove_own
 
 if TYPE_CHECKING:
     import psutil
+from raftmon.setup.process.user_threads import abandon_threads_at_exit
 
 _GRACE_S = 5.0  # between SIGTERM and SIGKILL
 _POLL_S = 0.2
 _ENDING_WITH_READER = ("messages", "top", "monitor")
 """The commands whose output may have no end. All others go on to their result if a pipe is closed."""
+_RUNNING_RULES = ("messages", "monitor")
+"""The commands in whose own process a user's rules run."""
 
 
 @contextlib.contextmanager
@@ -37,6 +40,8 @@ def ending_in_time(command: str) -> Iterator[None]:
     end_as_by_ctrl_c()
     if command not in _ENDING_WITH_READER:
         go_on_unread(sys.stdout)
+    if command in _RUNNING_RULES:
+        abandon_threads_at_exit()
 
     def give_up(why: str) -> None:
         tell(f"raftmon {command}: ended at once ({why})")

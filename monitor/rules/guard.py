@@ -67,6 +67,8 @@ class Guard:
         self.hung: list[str] = []
         self.failed_hooks: dict[str, str] = {}
         self.warnings: list[str] = []
+        self.rule_files: dict[str, str] = {}
+        """The file of each rule in Python that has been loaded, the newest last."""
 
     def call(self, rule: RuleFailures, function: Callable[[Any], _T], argument: object) -> _T | None:
         """Return ``function(argument)``, or None if it fails. For the loop's thread."""
@@ -102,11 +104,15 @@ class Guard:
         except KeyboardInterrupt:
             raise
         except BaseException as error:
-            self.failed_hooks.setdefault(rule, f"{hook}(): {describe_error(error)}")
-            text = f"{hook}() of {rule} failed\n{trimmed_traceback(error)}"
-            if self._strict:
-                raise UserCodeError(text) from error
-            self._on_warning(text)
+            self.record_failure(rule, f"{hook}()", error)
+
+    def record_failure(self, rule: str, place: str, error: BaseException) -> None:
+        """Record an exception in ``failed_hooks``. A strict run raises UserCodeError."""
+        self.failed_hooks.setdefault(rule, f"{place}: {describe_error(error)}")
+        text = f"{place} of {rule} failed\n{trimmed_traceback(error)}"
+        if self._strict:
+            raise UserCodeError(text) from error
+        self._on_warning(text)
 
     def limit_hook(self, hook: str, function: Callable[[], object]) -> None:
         """Call a hook. Raises what it raises, or TimeoutError."""

@@ -9,6 +9,7 @@ import pytest
 
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
 from raftmon.driver.analysis.verdict.experiment import collect_warnings
+from raftmon.setup.process import forking
 from raftmon.setup.util.events import ScriptRejected
 from tests.monitor.live import Live, echo, exchange, until
 from tests.support.counters import make_counters
@@ -91,3 +92,51 @@ def test_failures_of_a_task_and_of_a_hook_reach_the_results(tmp_path: Path) -> N
     assert counters["rules"]["broken"]["first_error"].startswith("task 'job': ValueError")
     _, of_hook = find_rule_shortfalls(make_counters(counters))
     assert of_hook.sentence == "rule broken raised in done(): ValueError: \\ud800 (broken.py:2)"
+
+
+THREADS = """
+import atexit, concurrent.futures, os, pathlib, sys, threading
+log = pathlib.Path(__file__).with_suffix(".log").open("w")
+forever = threading.Event().wait
+def fail(): raise KeyError("lost")
+def finish(thread):
+    thread.start()
+    thread.join()
+def packet(view): pass
+"""
+
+
+def test_threads_of_a_rule_do_not_keep_the_monitor_and_its_open_files_are_complete(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(forking, "_main_by_program", {})  # as in a run, a rules file gets a new interpreter
+    script = tmp_path / "busy.py"
+    script.write_text(
+        f"{THREADS}def started():\n"
+        "    threading.Thread(target=forever).start()\n"
+        "    threading.Timer(3600, print).start()\n"
+        "    concurrent.futures.ThreadPoolExecutor().submit(forever)\n"
+        "    finish(threading.Thread(target=sys.exit))\n"
+        "    atexit.register(log.write, ' and at exit')\n"
+        "    log.write('in the run')\n"
+    )
+    with Live(tmp_path, scripts=(str(script),)) as live:
+        counters = live.finish()
+    assert (counters["rules"]["busy"]["errors"], counters["hooks_failed"]) == (0, {})
+    assert script.with_suffix(".log").read_text() == "in the run and at exit"
+
+
+@pytest.mark.parametrize(
+    ("code", "error"),
+    [
+        ("def started(): finish(threading.Thread(target=fail))", "KeyError: 'lost' (broken.py:5)"),
+        ("def done(): finish(threading.Timer(0, fail))", "KeyError: 'lost' (broken.py:5)"),
+        ("finish(threading.Thread(target=fail))", "KeyError: 'lost' (broken.py:5)"),
+        ("def started(): finish(threading.Timer(0, int, ['x']))", "ValueError"),
+    ],
+)
+def test_an_exception_in_a_thread_counts_for_its_rule(tmp_path: Path, code: str, error: str) -> None:
+    script = tmp_path / "broken.py"
+    script.write_text(THREADS + code)
+    with Live(tmp_path, scripts=(str(script),)) as live:
+        counters = live.finish()
+    assert counters["rules"]["broken"]["first_error"].startswith(f"in a thread: {error}")
+    assert any(error in shortfall.sentence for shortfall in find_rule_shortfalls(make_counters(counters)))
