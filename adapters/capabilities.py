@@ -322,10 +322,12 @@ class Backups(Protocol):
     def save_backup(self, node: Host, file: BinaryIO, timeout_s: float) -> None:
         """Write a backup of a running node's data. Raises RaftmonError."""
 
-    def restore_backup(self, backup: Path, node: Host, topology: Topology, data: Path, generation: int) -> None:
+    def restore_backup(
+        self, backup: Path, node: Host, topology: Topology, data: Path, generation: int, flags: Sequence[str]
+    ) -> None:
         """Replace the ``data`` of a stopped node. Each ``generation`` is another cluster. Raises InputError.
 
-        The method may have an additional argument ``flags``, with those of ``cluster.restore``.
+        ``flags`` are those of ``cluster.restore``.
         """
 
     def clear_keys(self, node: Host, pattern: str, timeout_s: float) -> int:

@@ -41,7 +41,7 @@ from raftmon.driver.testing.steering.pending import Pending, Proposal
 from raftmon.driver.testing.system_facts import SystemFacts, describe_system, needs
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.dry_run.evaluator import MessageResult, ReplayResult
-from raftmon.monitor.rules.replay import replay
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError
 from raftmon.setup.util import waiting

@@ -105,7 +105,7 @@ RECIPES: tuple[Recipe, ...] = (
     _etcd("3.5.30", "sid", "Debian unstable's etcd"),
     _etcd("3.5.16", "trixie", "Debian 13's etcd; a read may be stale if its request was repeated"),
     _etcd("3.4.23", "bookworm", "Debian 12's etcd"),
-    # No suite has this release. The paths are those of a copy that an earlier raftmon may have left in the cache.
+    # No suite has this release. Stored runs name these paths, and their replays start them.
     Recipe(
         "etcd",
         "3.5.1",

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from raftmon.monitor.dry_run.evaluator import ReplayResult
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.packets.view import PacketView
-from raftmon.monitor.rules.replay import replay
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.monitor.rules.scripts import Scripts
 from raftmon.monitor.rules.verdict import Task

@@ -9,8 +9,8 @@ import orjson
 import pytest
 
 from raftmon.driver.cli import main
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.recorder.message_sink import decode_capture
-from raftmon.monitor.rules.replay import replay
 from tests.monitor.raft.wire import DATA
 
 CAPTURE = DATA / "etcd-3.4.23-head.pcap.gz"

@@ -18,11 +18,11 @@ from raftmon.driver.cli import main
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing import recorded_messages
 from raftmon.driver.testing.steering.messages import MessageLog
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.fields import LISTED_FIELDS, MESSAGE_FIELDS
 from raftmon.monitor.raft.message import Entry, LoggedOperation
 from raftmon.monitor.raft.treatment import Fate, parse_treatment
-from raftmon.monitor.rules.replay import replay
 from tests.driver.analysis.report.failover import unpack_column
 from tests.monitor.raft.wire import message
 

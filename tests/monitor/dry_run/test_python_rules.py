@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.packets.view import PacketView, transport_sum_is_valid
 from raftmon.monitor.rules.guard import UserCodeError
-from raftmon.monitor.rules.replay import replay
 from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.watchdog import UserCodeHung, Watchdog
 from raftmon.rules import delay, drop, forge, hold, kill, release, rewrite

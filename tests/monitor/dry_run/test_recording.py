@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.packets.view import ACK, SYN, PacketView
-from raftmon.monitor.rules.replay import replay
 from raftmon.monitor.splice.segments import build, parse
 from tests.driver.analysis.captures.made_captures import write_capture
 from tests.monitor.raft.wire import STREAM_ANSWER, Wire, chunk, entry, full, put, raftpb, stream_request

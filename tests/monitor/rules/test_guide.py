@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.raft.fields import MESSAGE_FIELDS
 from raftmon.monitor.rules import api
 from raftmon.monitor.rules.actions import kinds
@@ -17,7 +18,6 @@ from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
 from raftmon.monitor.rules.language.condition_words import PACKET_CONDITIONS
 from raftmon.monitor.rules.language.cursor import RuleWord
 from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAGE_CONDITIONS
-from raftmon.monitor.rules.replay import replay
 from tests.support.manual_pages import DOCS, list_blocks, read_section
 
 GUIDE = (DOCS / "reference" / "rules.md").read_text()

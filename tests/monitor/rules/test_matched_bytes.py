@@ -2,12 +2,12 @@
 
 import pytest
 
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.rules import matched_bytes
 from raftmon.monitor.rules.actions.kinds import Call, Delay
 from raftmon.monitor.rules.conditions import ALWAYS
-from raftmon.monitor.rules.replay import replay
 from raftmon.monitor.rules.rule import Rule
 from tests.monitor.rules.chains import MS, THERE, chain_with, delays_ms, engine_with
 

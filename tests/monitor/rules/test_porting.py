@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.rules.foreign_names import NETFILTER_QUEUE
 from raftmon.monitor.rules.guard import UserCodeError
-from raftmon.monitor.rules.replay import replay
 from raftmon.rules import Link
 from raftmon.setup.errors import InputError
 from tests.monitor.live import Live, postpone_retransmissions

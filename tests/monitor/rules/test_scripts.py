@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.rules.actions.kinds import MessageCall
@@ -17,7 +18,6 @@ from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import parse_match, ruleset_from_items
-from raftmon.monitor.rules.replay import replay
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.scripts import Scripts

@@ -193,7 +193,7 @@ def test_a_function_of_a_test_s_module_runs_where_that_module_is_not_imported(tm
     program = f"""
 import sys, orjson
 from raftmon.monitor.control.shipping import unpack_rule
-from raftmon.monitor.rules.replay import replay
+from raftmon.monitor.dry_run.replay import replay
 rule = unpack_rule(orjson.loads(sys.stdin.read())).code
 print([result.dropped for result in replay(rule, ["n1->n2 bytes 3", "n1->n2 bytes 4"])], {__name__!r} in sys.modules)
 """

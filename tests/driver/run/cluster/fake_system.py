@@ -53,5 +53,5 @@ class FakeSystem:
         self.restore_backup = self._restore_backup
         self.clear_keys = lambda *_: 2
 
-    def _restore_backup(self, backup, node, topology, data, generation):
+    def _restore_backup(self, backup, node, topology, data, generation, flags):
         (data / "origin").write_text(f"{backup}, generation {generation}")

@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.message_rules.triggers import parse_trigger, split_waiting
 from raftmon.monitor.raft.database.query import Filter, select_messages
 from raftmon.monitor.raft.database.store import MessageStore, open_store
@@ -9,7 +10,6 @@ from raftmon.monitor.raft.message import Entry, LoggedOperation
 from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.monitor.rules.actions.kinds import Drop, Reject
 from raftmon.monitor.rules.language import parse_rule, write_rule
-from raftmon.monitor.rules.replay import replay
 from raftmon.setup.errors import InputError
 from tests.monitor.raft.wire import DATA, message
 

@@ -4,13 +4,13 @@ import pytest
 from scapy.layers.inet import TCP, fragment
 from scapy.packet import Raw
 
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.dry_run.samples import Sample, craft
 from raftmon.monitor.packets.view import ICMP, UDP, PacketView, transport_sum_is_valid
 from raftmon.monitor.packets.view import TCP as TCP_PROTOCOL
 from raftmon.monitor.rules.actions.kinds import Call
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.guard import UserCodeError
-from raftmon.monitor.rules.replay import replay
 from raftmon.monitor.rules.rule import Rule
 from raftmon.rules import delay, duplicate, rewrite
 from tests.monitor.rules.chains import MS, THERE, delays_ms, engine_with

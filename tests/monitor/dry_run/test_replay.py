@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.dry_run.samples import Sample, craft, parse_packet
 from raftmon.monitor.packets.view import PSH, PacketView
 from raftmon.monitor.recorder.message_sink import MessageSink
 from raftmon.monitor.recorder.pipe import RecordedPacket
-from raftmon.monitor.rules.replay import replay
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.rules import drop
 from raftmon.setup.errors import InputError
