@@ -12,6 +12,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from raftmon.setup.errors import InputError, is_full
+from raftmon.setup.util.deferred_imports import deferred_imports
+
+with deferred_imports():
+    import psutil
 
 
 @contextlib.contextmanager
@@ -67,6 +71,12 @@ def _staged(file: Path, name: str) -> Iterator[Path]:
     if file.exists() and not os.access(file, os.W_OK):  # a rename would ignore that the file is write-protected
         raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
 
+    if _is_mount_point(file):  # as after docker -v: it cannot be replaced, and its folder may be read-only
+        with tempfile.TemporaryDirectory(prefix="raftmon-") as folder:
+            yield Path(folder, name)
+            shutil.copyfile(Path(folder, name), file)
+        return
+
     # In its own folder, the draft is private, meets no user's file, and takes SQLite's journals with it.
     with tempfile.TemporaryDirectory(".partial", ".raftmon-", file.parent) as folder:
         draft = Path(folder, name)
@@ -77,9 +87,9 @@ def _staged(file: Path, name: str) -> Iterator[Path]:
                 os.chown(draft, earlier.st_uid, earlier.st_gid)
             with contextlib.suppress(OSError):  # FAT has no modes
                 draft.chmod(stat.S_IMODE(earlier.st_mode))
-        try:
-            draft.replace(file)
-        except OSError as error:
-            if error.errno != errno.EBUSY:
-                raise
-            shutil.copyfile(draft, file)  # it is a mount point, as after docker -v, so only its content can change
+        draft.replace(file)
+
+
+def _is_mount_point(file: Path) -> bool:
+    """Whether a file is mounted by itself. ``os.path.ismount`` misses one from the filesystem of its folder."""
+    return file.exists() and any(mount.mountpoint == str(file) for mount in psutil.disk_partitions(all=True))

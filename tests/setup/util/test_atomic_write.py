@@ -1,5 +1,6 @@
 """What becomes of an output's place."""
 
+import contextlib
 import os
 import stat
 import subprocess
@@ -68,14 +69,23 @@ def test_a_wrong_place_is_bad_input(tmp_path, name):
     assert os.listdir(tmp_path) == ["loop"]
 
 
-@pytest.mark.net
-def test_a_file_that_is_mounted_by_itself_gets_the_content(tmp_path):
-    host, mounted = tmp_path / "host", tmp_path / "mounted"
-    host.write_text("earlier and longer")
-    mounted.touch()
-    subprocess.run(["mount", "--bind", host, mounted], check=True)
+@contextlib.contextmanager
+def mounted(source, target, mode):
+    subprocess.run(["mount", "--bind", "-o", mode, source, target], check=True)
     try:
-        write_whole(mounted, "new")
+        yield
     finally:
-        subprocess.run(["umount", mounted], check=True)
-    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"host": "new", "mounted": ""}
+        subprocess.run(["umount", target], check=True)
+
+
+@pytest.mark.net
+@pytest.mark.parametrize("folder_mode", ["rw", "ro"])
+def test_a_file_that_is_mounted_by_itself_gets_the_content(tmp_path, folder_mode):
+    host, folder = tmp_path / "host", tmp_path / "in a container"
+    host.write_text("earlier and longer")
+    folder.mkdir()
+    (folder / "out").touch()
+    with mounted(folder, folder, folder_mode), mounted(host, folder / "out", "rw"):
+        write_whole(folder / "out", "new")
+    assert host.read_text() == "new"
+    assert [path.name for path in folder.iterdir()] == ["out"]
