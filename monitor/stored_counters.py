@@ -49,6 +49,7 @@ class RuleCounts(Struct, frozen=True, omit_defaults=True):
     errors: int
     unable: dict[str, int] = {}
     changed: int = 0
+    first_change_ns: int = 0
     resized: int = 0
     first_error: str = ""
     scripted: bool = False
