@@ -98,6 +98,9 @@ class AdapterHooks:
         the names of the flags with which a node rewrites its log, against Raft's rules
     ``list_alarms(node, timeout_s)``
         the names of the alarms that a node reports
+    ``find_waiver(error)``
+        why the server may refuse the write of the final check with this error: it asks for credentials, or a quota that
+        the user has set is full; an empty text for any other error
     ``secret_options``
         an attribute of the class: options that are secret although their names do not say so, such as ``("pin",)``;
         ``"user:password"`` stands for an option ``user`` in which only the part after the colon is secret
@@ -139,6 +142,7 @@ class AdapterHooks:
     node_flags_option: str = "server_flags"
     forcing_flags: Collection[str] = ()
     list_alarms: Any = lambda _node, _timeout_s: ()
+    find_waiver: Any = lambda _error: ""
     secret_options: Collection[str] = ()
     has_secrets: bool = False
     login_masks: Mapping[bytes, bytes] = field(default_factory=dict)

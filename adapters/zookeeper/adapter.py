@@ -98,6 +98,11 @@ class ZooKeeperAdapter:
         """See ``Adapter``. The client uses only this node."""
         return ZooKeeperClient(f"{node.address}:{CLIENT_PORT}", timeout_s, sync=self._sync)
 
+    def read_local(self, node: Host, topology: Topology, key: str, timeout_s: float) -> Any:
+        """See ``LocalRead``. A server answers every read from its own store."""
+        with contextlib.closing(ZooKeeperClient(f"{node.address}:{CLIENT_PORT}", timeout_s, sync=False)) as client:
+            return client.read(key)
+
     def native(self, node: Host, timeout_s: float) -> Any:
         """See ``Native``. This is kazoo's client, with a session at this node."""
         return start_session(f"{node.address}:{CLIENT_PORT}", timeout_s)

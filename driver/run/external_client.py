@@ -60,7 +60,7 @@ class OwnProgram:
             with capture_clients(run.folder, plan.topology):
                 self._work(run, plan.config, faults, lines)
             if not (run.facts.interrupted or run.facts.out_of_space):
-                run.await_recovery()
+                run.settle()
             run.note_processes()
 
         run.progress = screen

@@ -12,7 +12,7 @@ import functools
 import hashlib
 import re
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -55,6 +55,7 @@ _RETRY_S = 0.5
 _MOST_CALLS_IN_ORDER = 1000  # so few are read in their order
 FIRST_PROCESS = LAST_READS.start
 """Process ids of these reads, and indexes of their events, begin here, out of the way of every client's."""
+_IDS_PER_REPETITION = len(LAST_READS) // 10
 
 
 def read_back(
@@ -66,12 +67,13 @@ def read_back(
     random: Random | None = None,
     say: Callable[[str], None] = lambda _text: None,
     most_s: float = MOST_S,
+    repetition: int = 0,
 ) -> FinalReads:
     """Make a workload's last calls once through every voter, and append them to the history, with own process ids.
 
     The history is in ``folder``, by default the cluster's. If ``most_s`` seconds are too short for all calls, each node
     begins at another place of one ``random`` order, so that as many as possible are answered by some node. ``say`` is
-    called with the progress.
+    called with the progress. Each ``repetition`` in one history has other process ids.
     """
     history = (folder or cluster.folder).history
     nodes = cluster.list_voters()
@@ -86,8 +88,9 @@ def read_back(
     # Each promise that replaces linearizable registers allows stale reads.
     lagging = await_settled(cluster, most_s, may_be_stale="register" in adapter_hooks(cluster.adapter).promises)
     deadline = time.monotonic() + most_s
-    events = EventWriter(history, FIRST_PROCESS)
-    readers = _make_readers(cluster, workload, events, op_timeout_s, lagging)
+    first_process = FIRST_PROCESS + repetition * _IDS_PER_REPETITION % len(LAST_READS)
+    events = EventWriter(history, first_process)
+    readers = _make_readers(cluster, workload, events, first_process, op_timeout_s, lagging)
 
     def ask_all(orders: Sequence[Sequence[tuple[int, Call]]], *, patient: bool) -> None:
         """Ask every node its calls. A node that does not answer is asked the next one only if ``patient``."""
@@ -132,7 +135,12 @@ def read_back(
 
 
 def _make_readers(
-    cluster: Cluster, workload: Workload, events: EventWriter, op_timeout_s: float, lagging: Sequence[str]
+    cluster: Cluster,
+    workload: Workload,
+    events: EventWriter,
+    first_process: int,
+    op_timeout_s: float,
+    lagging: Sequence[str],
 ) -> list[_NodeReader]:
     """Return a reader for each voter. All reads of the ``lagging`` nodes fail, because their data may be stale."""
     topology = cluster.topology
@@ -143,7 +151,7 @@ def _make_readers(
         if node.name in lagging:
             connect = functools.partial(_refuse_stale_node, node.name)
         where = {"node": node.name, "host": "driver"}
-        session = ClientSession(connect, workload, events, FIRST_PROCESS + number, step=len(nodes), where=where)
+        session = ClientSession(connect, workload, events, first_process + number, step=len(nodes), where=where)
         readers.append(_NodeReader(node.name, session))
     return readers
 
@@ -250,12 +258,14 @@ _PAGE_KEYS = 2_000
 _MOST_KEYS = 5_000_000  # of a node, that are compared one by one
 
 
-def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = None) -> None:
+def ask_stores(
+    cluster: Cluster, timeout_s: float, folder: RunFolder | None = None, without: Collection[str] = ()
+) -> None:
     """Record the hash of every voter's data at the newest revision of all voters, which slow ones have to reach first.
 
     If all nodes have applied the same log index, none is slow, and each is queried at its own revision. If hashes or
     revisions differ, the first differing keys are recorded, too. Nothing happens if the system has neither the
-    capability Hash nor Inspect. ``folder`` is the cluster's by default.
+    capability Hash nor Inspect. ``folder`` is the cluster's by default. The nodes ``without`` are not asked.
     """
     adapter = cluster.adapter
     nodes = cluster.list_voters()
@@ -269,6 +279,7 @@ def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = No
     # A test may leave an added member halted, and still compare the first nodes.
     running = {name for name in cluster.alive() if not cluster.stopped(name)}
     nodes = [node for node in nodes if node in cluster.topology.nodes or node.name in running]
+    nodes = [node for node in nodes if node.name not in without]
     states, call_ns = _query_steady_states(hashes, inspect, nodes, timeout_s)
     if not call_ns:
         return

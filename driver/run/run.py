@@ -4,7 +4,7 @@
 faults, let the cluster recover, read its data, and ask for a verdict. They differ only in who decides what comes next:
 a schedule, or a user's function. The obvious design gives each of them its own short sequence of these steps. But each
 step has details on which the verdict depends, such as how long a final read may take behind a slow link, or which
-facts are noted. Four copies of these details drifted apart, and a bug that one of them found was missed by the others.
+facts are noted. With four copies of these details, a bug that one of them finds is missed by the others.
 
 So the steps exist once, as the methods of ``Run``, and a caller only chooses their order:
 
@@ -23,32 +23,37 @@ from __future__ import annotations
 import contextlib
 import copy
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from random import Random
 from types import TracebackType
 from typing import Any, Self
 
 from raftmon.adapters.capabilities import Leader
+from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, hooks
 from raftmon.driver.run import final_reads
 from raftmon.driver.run.clients.fleet import ClientFleet
 from raftmon.driver.run.cluster import health
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.lives import Death
+from raftmon.driver.run.cluster.members import REMOVED
 from raftmon.driver.run.cluster.restored_keys import clear_workload_keys
 from raftmon.driver.run.cluster.user_rules import OVERDUE_S
 from raftmon.driver.run.config_file import write_config
 from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import HEAL_S, FaultWorkers
+from raftmon.driver.run.final_check import check_voters
 from raftmon.driver.run.interruption import OutOfTime, get_interruption
 from raftmon.driver.run.progress import STOPPING, STOPPING_AND_DECODING, WORKING, Progress
 from raftmon.driver.run.spec import ClusterSpec, LoadSpec
 from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.driver.storage.final_check import Duty, FinalCheck
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import LeaderAt, Results, RunFacts
 from raftmon.driver.storage.results_writer import save_facts
 from raftmon.driver.storage.run_folder import STORES, RunFolder
 from raftmon.driver.workloads.registry import workload
+from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.util import events
 from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.waiting import until
@@ -71,6 +76,7 @@ class Run:
 
     ``injector`` injects a fault at once, and ``scheduling`` at its time. Both put its record into ``facts``.
     ``load`` is the last one that clients worked on. ``response_s`` is how long a node may take to say that it serves.
+    ``healers`` end the faults that a caller has injected without a planned end.
     Tests that share a cluster share its run. Each trial of a search is a further run on it (``create_trial``).
     """
 
@@ -83,6 +89,8 @@ class Run:
         self.facts = RunFacts(faults=self.injector.records)
         self.load: LoadSpec | None = None
         self.response_s = _RESPONSE_S
+        self.healers: list[Callable[[], None]] = []
+        self._final_read_count = 0
         self._fleet: ClientFleet | None = None
         self._is_connected = False
         self._begin_ns: int | None = None  # of the timed load that is working
@@ -183,6 +191,7 @@ class Run:
         cluster.start_guard.is_extended = False
         self._is_connected = True
 
+        cluster.has_refusing_nodes = bool(self._fleet.refusals())
         for node, reason in self._fleet.refusals().items():
             self.log.record(events.NodeRefusesClients(node=node, said=reason))
             self.progress.event(f"{node} refuses clients while others serve them: {reason[:200]}")
@@ -235,10 +244,6 @@ class Run:
         facts = self.facts
         facts.began_ns = facts.began_ns or self._ready_ns
         facts.ended_ns = max(facts.began_ns, time.monotonic_ns())
-
-        # A scenario may go on after it has asked for a verdict, and the recovery that it saw then is outdated.
-        facts.lifted_rules = facts.health_after = None
-        facts.not_serving = {}
         return facts.ended_ns
 
     def _guarding(self, missing: str, overdue_s: float) -> contextlib.AbstractContextManager[None]:
@@ -278,18 +283,48 @@ class Run:
             self.cluster.check_alive()
             time.sleep(min(_CHECK_ALIVE_S, left_ns / 1e9))
 
-    # The end. A caller that may leave a fault in force on purpose takes only some steps of ``settle``.
+    # The end.
 
     def settle(self) -> None:
-        """After the last heal, let the cluster recover without the user's rules, and record the data of every node."""
+        """End all that is still in force, and record the evidence that every voter works, and the data of each."""
         self.lift_rules("for the recovery and the final reads")
+        self.heal()
         if self.cluster.topology.nodes:
             self.progress.phase("final reads")
-            self.note_last_leader(LEADER_S)
-            self.await_recovery()
-        if self.load is not None:
+            self.check_voters()
+            if self.facts.leader_before is not None and self.facts.leader_after is None:
+                self.note_last_leader(LEADER_S if self.facts.health_after else 0.0)
+        if self.load is not None and self._lacks_final_reads():
             self.read_back(self.load)  # a lost write shows only if it is read
         self.compare_stores()
+
+    def heal(self) -> None:
+        """Heal the faults, resume paused nodes, and restart the killed ones that must come back. Topologies stay."""
+        for heal in self.healers:
+            heal()
+        cluster = self.cluster
+        for node in cluster.node_processes if cluster.spec.disks else ():
+            cluster.disk(node).behave(DiskBehaviour())
+        cluster.release_holds(keep_dead=self._list_lost_nodes())
+
+    def _list_lost_nodes(self) -> set[str]:
+        """Return the killed nodes that stay down: they are gone, no members, or do not promise to survive that."""
+        cluster = self.cluster
+        dead = set(cluster.holds.dead)
+        voters = cluster.list_voting_members()
+        is_majority_dead = 2 * len(dead.intersection(voters)) > len(voters)
+        survives = hooks(cluster.adapter).survives
+        if CRASH not in survives or (is_majority_dead and CRASH_OF_MOST not in survives):
+            return dead
+
+        # Only the other nodes know whom a test has removed with the system's own tools.
+        members = {node for node in dead - cluster.gone if cluster.member_roles.get(node) != REMOVED}
+        return dead - {node for node in members if REMOVED not in cluster.list_reported_roles(node)}
+
+    def _lacks_final_reads(self) -> bool:
+        """Whether the final reads are still to be made, or were made while a fault kept a node from answering."""
+        reads, check = self.facts.final_reads, self.facts.final_check
+        return not reads.wanted or (bool(reads.error) and not (check and check.waiver))
 
     def lift_rules(self, purpose: str) -> None:
         """Take the user's rules out of force, and revive the nodes that they killed or paused."""
@@ -302,9 +337,21 @@ class Run:
         if leader is not None and leader != self.facts.leader_before:
             self.log.record(events.Status(node=leader.leader, term=leader.term, role="leader"))
 
-    def await_recovery(self) -> None:
-        """Wait until a quorum and then each voter serves, and note those that do not. No fault may be in force."""
-        health.await_recovery(self.cluster, self.facts, _hurry(self.response_s), self.progress.event)
+    def check_voters(self) -> FinalCheck:
+        """Make the final check, and note and return its record. No fault or rule may be in force."""
+        check = check_voters(self.cluster, _hurry(self.response_s), self.progress.event)
+        self.note_final_check(check)
+        return check
+
+    def note_final_check(self, check: FinalCheck | None) -> None:
+        """Note the record of a final check. None forgets one that later faults have outdated."""
+        facts = self.facts
+        facts.final_check = check
+        facts.health_after = None if check is None else check.has_quorum
+        facts.not_serving = {}
+        if check is not None:
+            silent = [node for node, voter in check.voters.items() if Duty.SERVE in voter.unmet]
+            facts.not_serving = dict.fromkeys(silent, check.waited_s)
 
     def read_back(self, load: LoadSpec, most_s: float = final_reads.MOST_S) -> None:
         """Make the final reads of a load's workload through every voter. They are added to the history."""
@@ -317,13 +364,16 @@ class Run:
             random=Random(f"{load.seed} last reads"),
             say=self.progress.event,
             most_s=topology.allow_for_latency(most_s, round_trips=30),
+            repetition=self._final_read_count,
         )
+        self._final_read_count += 1
 
     def compare_stores(self, timeout_s: float | None = None) -> None:
         """Record the hash of each voter's data, in place of earlier ones."""
         self.note_processes()  # a signal's deadline may cut the rest short
         (self.folder.path / STORES).unlink(missing_ok=True)
-        final_reads.ask_stores(self.cluster, _hurry(timeout_s or self.response_s), self.folder)
+        absent = self.facts.final_check.absent if self.facts.final_check else ()
+        final_reads.ask_stores(self.cluster, _hurry(timeout_s or self.response_s), self.folder, without=absent)
         self.note_processes()  # computing its hash may end a node
 
     def note_processes(self) -> None:

@@ -98,8 +98,11 @@ class ScenarioExecution:
             stage = Stage(self.scenario, run, self._loaded.folder, on_control=self.request.is_control)
             with contextlib.closing(stage):
                 ending = call_play(self._loaded.play, stage)
-                if run.facts.ended_ns is None:  # ``stage.broken`` has seen more, because it waits for the nodes
+                if run.facts.ended_ns is None:
                     run.end_work()
+                if ending["outcome"] == AttemptOutcome.NOT_SHOWN:
+                    ending = call_play(Stage.settle, stage)
+                elif run.facts.running is None:  # else ``stage.broken`` has noted what the bug rests on
                     run.note_processes()
         self._stage = stage
 

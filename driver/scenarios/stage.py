@@ -6,6 +6,7 @@ import contextlib
 import shutil
 import time
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -20,7 +21,6 @@ from raftmon.driver.analysis.verdict.invariants import new_violations
 from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, Checker, Result, Valid, combine
 from raftmon.driver.checkers.registry import checker_kinds
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.run.cluster.health import has_lasting_rules
 from raftmon.driver.run.faults.base import Effect, Unavailable
 from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.run.faults.registry import plan_schedule
@@ -31,9 +31,10 @@ from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.storage.config import update_settings
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
+from raftmon.driver.storage.rule_owners import is_user_rule
 from raftmon.driver.testing.clients_fixture import TestClients
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.judging import complete_facts
+from raftmon.driver.testing.judging import complete_facts, is_fault_in_force
 from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.recorded_client import RecordedClient
 from raftmon.driver.testing.run_warnings import Notice
@@ -72,6 +73,7 @@ class Stage:
         self.clients = TestClients(self.cluster)
         self._scenario_folder = folder
         self._last_output_by_node: dict[str, str] = {}
+        self._last_check: Callable[[], str | None] | None = None  # a ``broken`` with the recovery that found nothing
 
         self._cleanup = contextlib.ExitStack()
         self._cleanup.callback(self.cluster.close)
@@ -197,15 +199,54 @@ class Stage:
     def broken(self, *checkers: str, workload: str | None = None) -> str | None:
         """Return the message of the first of these checks of a run (default: all) that is *invalid*, or None.
 
-        If no fault is in force, ``recovery`` waits until all nodes serve. If you name it, your rules are lifted
-        meanwhile. Raises InputError for an unknown name.
+        If no fault or rule is in force, ``recovery`` makes the final check. If you name it, your rules are lifted
+        meanwhile. If it finds nothing, it is repeated when ``play`` has returned and all is healed, and can still show
+        the bug. Raises InputError for an unknown name.
         """
-        folder = self.inner.folder
-        folder.history.touch()  # there may have been no operation
-        of_history = choose_checkers(self._record_workload(workload), trusted=True)
-        _require_known(checkers, of_history)
+        self.inner.folder.history.touch()  # there may have been no operation
+        _require_known(checkers, choose_checkers(self._record_workload(workload), trusted=True))
+        has_recovery = RECOVERY in checkers or not checkers
 
-        self._observe_nodes(waits=RECOVERY in checkers or not checkers, lifts=RECOVERY in checkers)
+        run = self._run
+        run.end_work()
+        run.note_final_check(None)
+        lifted = self.inner.lift_user_rules("for the recovery") if RECOVERY in checkers else []
+        if has_recovery and not self._is_hindered():
+            run.check_voters()
+        run.compare_stores()
+        if lifted:
+            self.inner.restore_user_rules()
+
+        check = partial(self._find_broken, checkers, workload)
+        finding = check()
+        self._last_check = check if has_recovery and finding is None else None
+        return finding
+
+    def settle(self) -> str | None:
+        """End as every run does, after ``play`` has shown no bug. Return what its last ``broken`` finds then.
+
+        Raises CouldNotSetUp if that cannot decide whether a node has failed.
+        """
+        self._run.settle()
+        if self._last_check is None:
+            return None
+        if finding := self._last_check():
+            return finding
+
+        recording = self._run.open_recording()
+        recording.facts.liberties = self.cluster.activity.liberties
+        for result in run_checks(recording, (), only=[RECOVERY]).results:
+            raise CouldNotSetUp(result.sentence)
+        return None
+
+    def _is_hindered(self) -> bool:
+        counters = read_counters(self.monitor)
+        has_rules = any(is_user_rule(counters, rule["name"]) for rule in self.monitor.rules())
+        return has_rules or is_fault_in_force(self.cluster)
+
+    def _find_broken(self, checkers: Sequence[str], workload: str | None) -> str | None:
+        folder = self.inner.folder
+        of_history = choose_checkers(self._record_workload(workload), trusted=True)
         caught_up(folder.path)
         recording = self._run.open_recording()
         complete_facts(folder, recording.facts)
@@ -214,19 +255,6 @@ class Stage:
         if combine(results) is not Valid.NO:  # a broken assumption voids the findings
             return None
         return next(result.sentence for result in results if result.valid is Valid.NO)
-
-    def _observe_nodes(self, *, waits: bool, lifts: bool) -> None:
-        """Take those steps of ``Run.settle`` that leave the scenario's faults and rules as they are."""
-        inner = self.inner
-        run = self._run
-        run.end_work()
-        if lifts:
-            run.lift_rules("for the recovery")
-        if waits and inner.is_undisturbed() and not has_lasting_rules(inner):
-            run.await_recovery()
-        run.compare_stores()
-        if run.facts.lifted_rules:
-            inner.restore_user_rules()
 
     def leader(self, timeout_s: float = 30.0) -> str:
         """Wait for a leader, and return its name."""

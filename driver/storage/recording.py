@@ -62,6 +62,8 @@ with deferred_imports():
 if TYPE_CHECKING:
     from raftmon.driver.histories.history import History
 
+_FIRST_FORMAT_OF_CONFIG = 3  # whose config.json has today's fields
+
 NO_FOLDER = RunFolder(Path("/nonexistent"))
 """The folder of a capture or of a lone database. It has no file, so each record of a run is empty."""
 
@@ -137,7 +139,7 @@ class Recording:
 
     def _upgrade_config(self) -> dict[str, Any]:
         content = self.folder.read(CONFIG)
-        if content.get("format") == RUN_FORMAT:
+        if content.get("format") in range(_FIRST_FORMAT_OF_CONFIG, RUN_FORMAT + 1):
             return content
         return upgrade_config(content, self.folder, lambda: self.log)
 

@@ -19,7 +19,9 @@ from msgspec import Struct, field
 
 from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.config import StoredSettings
+from raftmon.driver.storage.exemption import Exemption
 from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.driver.storage.final_check import FinalCheck
 from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.valid import Valid
 from raftmon.monitor.stored_counters import Counters
@@ -112,6 +114,7 @@ class RunFacts(Struct, kw_only=True):
     deaths: list[str] = []  # a sentence for each node that exited by itself
     exits: list[ExitRow] = []
     not_serving: dict[str, float] = {}  # the seconds for which each running voter was awaited in vain
+    final_check: FinalCheck | None = None
     running: list[str] | None = None  # the nodes that ran after the final reads
     final_reads: FinalReads = NO_FINAL_READS
     interrupted: bool = False  # a signal ended the work early
@@ -268,6 +271,7 @@ class Results(RunFacts, kw_only=True):
     reasons: list[str] = []  # why the verdict is *unknown*, and other problems of the run
     checkers: dict[str, CheckerRow] = {}
     explanations: list[Explanation] = []
+    exemptions: list[Exemption] = []
     verdicts: dict[str, Valid] = {}  # on the ``cluster`` and the ``application``, if the run had one
 
     # These change no verdict.

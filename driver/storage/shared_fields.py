@@ -119,7 +119,10 @@ COUNTERS = _fields(
     disturbed damage longest_stall_ms
     """,
     rules=_each(
-        _fields("packets hits bytes errors unable changed resized scripted removed removed_ns", first_error=quote_error)
+        _fields(
+            "packets hits bytes errors unable changed first_change_ns resized scripted removed removed_ns",
+            first_error=quote_error,
+        )
     ),
     hooks_failed=_each(quote_error),
     reloads_failed=_each(quote_error),
@@ -141,7 +144,7 @@ RESULTS = _fields(
     final_reads interrupted lifted_rules connection_waits out_of_space requires_acts liberties unrecorded_keys
     doubtful_keys settled_checks valid reasons checkers explanations verdicts notes warnings interventions disturbed
     operations latency_ms incidents write_incidents outages node_outages longest_failover_ms leaders_at_once experiment
-    sentences stayed_down
+    sentences stayed_down final_check exemptions
     """,
     config=SETTINGS,
     monitor=COUNTERS,

@@ -109,6 +109,7 @@ class TestCluster:
         self.run = run
         self.inner = cluster = run.cluster
         self._injector = run.injector
+        run.healers.append(self.heal)
         self.activity = Activity(has_outside_backup=bool(cluster.restore_count))
         cluster.begin_clock(time.monotonic_ns())
         cluster.own_client_hosts.clear()

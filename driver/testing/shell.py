@@ -22,7 +22,7 @@ The cluster is up and the monitor is live. In scope:
   clients   clients.work(5)
   faults    faults.names(), faults.start("partial-partition"), faults.heal()
   history   history.check()
-Leave with exit() or Ctrl-D: everything is taken down, and the clients' history is checked.
+Leave with exit() or Ctrl-D: all faults are healed, and the nodes and the clients' history are checked.
 """
 
 
@@ -65,6 +65,11 @@ def open_shell(run: Run) -> None:
                 code.interact(banner=BANNER, local=scope, exitmsg="")
             else:
                 terminal.InteractiveShellEmbed(banner1=BANNER)(local_ns=scope, module=None)
+        faults.heal()
+        try:
+            run.settle()
+        except KeyboardInterrupt:
+            run.facts.interrupted = True
     finally:
         faults.heal()
         test_cluster.close()

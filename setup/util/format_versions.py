@@ -14,7 +14,7 @@ import orjson
 
 from raftmon.setup.errors import InputError
 
-RUN_FORMAT = 3
+RUN_FORMAT = 4
 """The format of a run's folder: ``format`` in its ``config.json``."""
 PRIVATE_RUN_FORMAT = 2
 """The first format whose programs may be only names. A reader of format 1 would start them without their arguments."""

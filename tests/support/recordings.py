@@ -47,9 +47,10 @@ def make_recording(facts, config=None, **parts):
 def make_messages(*, has_appends=False, removed_ns=None):
     """Return a database with only what the checks of the nodes ask: entries that were sent, and a member's removal."""
     database = sqlite3.connect(":memory:")
-    database.executescript("CREATE TABLE messages (id, time_ns, kind, entries); CREATE TABLE entries (message, detail)")
+    database.execute("CREATE TABLE messages (id, time_ns, kind, entries, action)")
+    database.execute("CREATE TABLE entries (message, detail)")
     if has_appends or removed_ns is not None:
-        database.execute("INSERT INTO messages VALUES (1, ?, 'MsgApp', 1)", (removed_ns,))
+        database.execute("INSERT INTO messages VALUES (1, ?, 'MsgApp', 1, NULL)", (removed_ns,))
     if removed_ns is not None:
         database.execute("INSERT INTO entries VALUES (1, 'remove_node')")
     return database

@@ -555,7 +555,7 @@ def copies(wire: sqlite3.Connection | None, log: RunLog) -> Iterator[str]:
     """Yield descriptions of messages that were copied or forged, by rules or by ``ctl deliver``."""
     query = """
         SELECT kind, count(*) FROM messages
-        WHERE action IN ('duplicate', 'duplicate packet', 'forge') GROUP BY kind
+        WHERE action IN ('duplicate', 'forge') GROUP BY kind
     """
     for kind, count in () if wire is None else wire.execute(query):
         yield f"rules copied or forged {count} {kind}"

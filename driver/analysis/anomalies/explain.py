@@ -5,14 +5,12 @@
 
 from __future__ import annotations
 
-import contextlib
-import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from msgspec import structs
 
-from raftmon.driver.analysis.anomalies.collect import collect, copies
+from raftmon.driver.analysis.anomalies.collect import collect
 from raftmon.driver.analysis.anomalies.evidence import (
     AnomalyEvidence,
     LeaderOverlap,
@@ -40,9 +38,7 @@ from raftmon.driver.storage.results import Explanation
 from raftmon.driver.storage.rule_faults import format_rule_count
 from raftmon.driver.storage.rule_owners import is_fault_rule
 from raftmon.monitor.stored_counters import Counters
-from raftmon.setup.errors import InputError
 from raftmon.setup.util.file_names import has_suffix
-from raftmon.setup.util.run_log import RunLog
 
 _MOST_PAIRS = 3
 _NO_SETTINGS = StoredSettings()
@@ -195,13 +191,6 @@ def share_causes(explanations: Sequence[Explanation], repeats: Mapping[str, str]
             changes["blame"] = f"none of its own was found; it may follow from what `{explained[0].checker}` found"
         shared.append(structs.replace(explanation, **changes))
     return shared
-
-
-def tampered(recording: Recording) -> list[str]:
-    """Return descriptions of the messages that rules copied or forged in this run."""
-    with contextlib.suppress(InputError, sqlite3.Error):
-        return list(copies(recording.messages, RunLog()))
-    return []
 
 
 def _describe_rule_hits(counters: Counters) -> Iterator[str]:

@@ -26,6 +26,7 @@ from raftmon.driver.analysis.anomalies.evidence import MAJORITY, OUTAGE_LIMIT, R
 from raftmon.driver.analysis.applications.verdict import check_application_exits, check_application_holders
 from raftmon.driver.analysis.results.conclusions import RUN
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
+from raftmon.driver.analysis.verdict.changed_data import exempt_later_finding, exempt_later_history
 from raftmon.driver.analysis.verdict.experiment import check_experiment
 from raftmon.driver.analysis.verdict.fidelity import FIDELITY, check_fidelity
 from raftmon.driver.analysis.verdict.final_reads import check_final_reads
@@ -33,7 +34,6 @@ from raftmon.driver.analysis.verdict.history import RunChecker, check_history
 from raftmon.driver.analysis.verdict.invariants import check_invariants
 from raftmon.driver.analysis.verdict.liberties import (
     LeftOut,
-    excuse_changed_data,
     excuse_documented_reads,
     excuse_forced_node,
     excuse_missing_keys,
@@ -41,6 +41,7 @@ from raftmon.driver.analysis.verdict.liberties import (
     require_facts,
     require_history,
     require_one_log,
+    require_response,
 )
 from raftmon.driver.analysis.verdict.majority import check_majority
 from raftmon.driver.analysis.verdict.node_failures import check_recovery
@@ -80,7 +81,7 @@ class Check:
 
     name: str
     kind: Kind
-    run: Callable[[Recording], list[Result]]
+    run: Callable[[Recording], Sequence[Result | LeftOut]]
     premises: Sequence[Callable[[Recording], LeftOut | None]] = ()
     excuses: Sequence[Callable[[Recording, Result], Result | LeftOut]] = ()
 
@@ -92,26 +93,31 @@ def list_checks(checkers: Sequence[Checker], run_checker: RunChecker = check_saf
             checker.name,
             Kind.HISTORY,
             partial(check_history, checker, run_checker),
-            premises=[require_history],
-            excuses=[excuse_undecided, excuse_documented_reads, excuse_changed_data, excuse_missing_keys],
+            premises=[require_history, require_response],
+            excuses=[
+                excuse_undecided,
+                excuse_documented_reads,
+                partial(exempt_later_history, checker, run_checker),
+                excuse_missing_keys,
+            ],
         )
         for checker in checkers
     ]
     return [
         Check(TEST_NAME, Kind.RUN, check_test),
         *of_history,
-        Check(INVARIANTS_NAME, Kind.MESSAGES, check_invariants, excuses=[excuse_forced_node, excuse_changed_data]),
+        Check(INVARIANTS_NAME, Kind.MESSAGES, check_invariants, excuses=[excuse_forced_node, exempt_later_finding]),
         Check(
             Wire.name,
             Kind.MESSAGES,
             check_log,
-            premises=[require_history, require_one_log],
-            excuses=[excuse_undecided, excuse_changed_data],
+            premises=[require_history, require_response, require_one_log],
+            excuses=[excuse_undecided, exempt_later_finding],
         ),
-        Check(StoresAgree.name, Kind.NODES, check_stores, excuses=[excuse_undecided, excuse_changed_data]),
-        Check(LAST_READS_NAME, Kind.RUN, check_final_reads, excuses=[excuse_undecided, excuse_changed_data]),
-        Check(RECOVERY, Kind.NODES, check_recovery, excuses=[excuse_changed_data]),
-        Check(MAJORITY, Kind.NODES, check_majority, premises=[require_facts], excuses=[excuse_changed_data]),
+        Check(StoresAgree.name, Kind.NODES, check_stores, excuses=[excuse_undecided, exempt_later_finding]),
+        Check(LAST_READS_NAME, Kind.RUN, check_final_reads, excuses=[excuse_undecided, exempt_later_finding]),
+        Check(RECOVERY, Kind.NODES, check_recovery),
+        Check(MAJORITY, Kind.NODES, check_majority, premises=[require_facts], excuses=[exempt_later_finding]),
         Check(OUTAGE_LIMIT, Kind.NODES, check_outage_limit, premises=[require_workload]),
         Check(FIDELITY, Kind.RUN, check_fidelity),
         Check(EXPERIMENT, Kind.RUN, check_experiment, premises=[require_facts]),
@@ -163,9 +169,9 @@ def _run_check(check: Check, recording: Recording) -> Iterator[tuple[str, Result
             yield check.name, left_out
             return
 
-    for result in check.run(recording):
-        answer: Result | LeftOut = result
+    for answer in check.run(recording):
+        name = answer.checker if isinstance(answer, Result) else check.name
         for excuse in check.excuses:
             if isinstance(answer, Result):
                 answer = excuse(recording, answer)
-        yield result.checker, answer
+        yield name, answer

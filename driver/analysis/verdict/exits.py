@@ -5,7 +5,7 @@
 | ends by itself                    | invalid | it did not crash, and was removed, or kept from a majority (unknown) |
 | crashes after SIGTERM             | invalid |                                                                      |
 | ends with an undeclared code then | unknown |                                                                      |
-| has to be killed after SIGTERM    | invalid | its grace period was short, no quorum ran, or something hindered it  |
+| has to be killed after SIGTERM    | invalid | it had a short grace period or no quorum, or was hindered (unknown)  |
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from raftmon.setup.util.events import MemberChanged, NodeDied, NodeStarted
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
 
+_HARMLESS_MECHANISMS = (frozenset({Mechanism.KILL}), frozenset({Mechanism.DUPLICATE}))
 _MAX_BACKOFF_NS = 120_000_000_000  # TCP_RTO_MAX
 _JOIN_NS = 1_000_000_000
 """Nodes that restart together miss each other for less than this, and a node needs as long to notice a heal."""
@@ -59,13 +60,14 @@ def list_failed_exits(recording: Recording) -> Iterator[FailedExit]:
 
 def _judge_own_exit(recording: Recording, row: ExitRow, at: str) -> FailedExit | None:
     if recording.settings.scripts and row.exit_code == -signal.SIGKILL:
-        doubt = "your Python rules may have sent it (use context.kill)"
-        return FailedExit(f"{row.program} got a SIGKILL {at}", row.node, row.at_ns, doubt=doubt)
-    if row.exit_code == 0 and row.at_ns >= find_unnamed_removal_ns(recording):
-        return None
+        failure = FailedExit(f"{row.program} got a SIGKILL {at}, and not by context.kill", row.node, row.at_ns)
+        has_acted = any(counts.scripted and counts.hits for counts in recording.counters.rules.values())
+        return failure._replace(doubt="your Python rules may have sent it") if has_acted else failure
 
     sequel = " and did not come back" if row.stayed_down else ""
     failure = FailedExit(f"{row.program} ended by itself {at}{sequel}", row.node, row.at_ns)
+    if row.exit_code == 0 and row.at_ns >= find_unnamed_removal_ns(recording):
+        return failure._replace(doubt="another tool had removed a member, and the recording does not say which")
     if not row.has_crashed and _was_kept_from_majority(recording, row.node, row.at_ns):
         return failure._replace(
             doubt="faults had kept it from every majority since its start, and some servers give up then"
@@ -92,24 +94,31 @@ def _judge_stop(recording: Recording, row: ExitRow, at: str) -> FailedExit | Non
     return failure._replace(
         sentence=f"{row.program} did not end within {row.grace_s:g} s of its SIGTERM {at}, and was killed",
         disturbance=describe_starvation(recording.counters, row.at_ns, until_ns),
+        doubt=_describe_hindrance(recording, row.at_ns, until_ns),
     )
 
 
+def _describe_hindrance(recording: Recording, since_ns: int, until_ns: int) -> str:
+    """Name the first fault or rule that may have delayed a stop, or return an empty text."""
+    for fault in recording.faults:
+        if any(start_ns < until_ns and since_ns < (stop_ns or NEVER) for start_ns, stop_ns in list_hindrances([fault])):
+            return f"{fault.label} may have hindered it"
+    return ""
+
+
 def _could_hand_over(recording: Recording, node: str, since_ns: int, until_ns: int) -> bool:
-    """Whether the others were a quorum during a node's stop, and nothing hindered the nodes.
+    """Whether the others were a quorum during a node's stop, and no cut kept the node from them.
 
     A server may wait in its shutdown until the cluster has taken over its duties.
     """
-    for start_ns, stop_ns in list_hindrances(recording.faults):
-        if start_ns < until_ns and since_ns < (stop_ns or NEVER):
-            return False
-
     log, nodes = recording.log, recording.config.nodes
     roles = find_roles(nodes, log, since_ns)
     voters = {name for name, role in roles.items() if role == "voter"}
     halted = {halt.node for halt in log.halts if halt.overlaps(since_ns, until_ns)}
     started = {*nodes, *(start.node for start in log.select(NodeStarted) if start.time_ns < since_ns)}
-    others = (voters & started) - halted - {node}
+    cuts = [cut for fault in recording.faults for cut in fault.cuts if len(cut.ends) > 1 and node in cut.ends]
+    cut_off = {end for cut in cuts if cut.start_ns < until_ns and since_ns < (cut.stop_ns or NEVER) for end in cut.ends}
+    others = (voters & started) - halted - cut_off - {node}
     is_member = roles.get(node, "removed") != "removed"
     return is_member and (voters == {node} or 2 * len(others) > len(voters))
 
@@ -164,6 +173,6 @@ def list_hindrances(faults: Iterable[FaultRecord]) -> Iterator[InForce]:
     Each lasts as long again after its heal, because TCP doubles its wait after every lost retransmission.
     """
     for fault in faults:
-        if not fault.is_setup and fault.mechanisms != {Mechanism.KILL}:
+        if not fault.is_setup and fault.mechanisms not in _HARMLESS_MECHANISMS:
             for start_ns, stop_ns in fault.periods:
                 yield InForce(start_ns, stop_ns and stop_ns + min(stop_ns - start_ns, _MAX_BACKOFF_NS))

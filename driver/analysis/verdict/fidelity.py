@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from raftmon.driver.analysis.verdict.history import has_only_traffic
-from raftmon.driver.analysis.verdict.liberties import ends_unread, require_history
+from raftmon.driver.analysis.verdict.liberties import makes_no_claim, require_history, require_response
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.fidelity import Spoils, find_disturbances
@@ -15,7 +15,8 @@ FIDELITY = "fidelity"
 
 def check_fidelity(recording: Recording) -> list[Result]:
     """Return an *unknown* result if the recording has gaps. A monitor that was only slow missed nothing."""
-    assumptions_count = require_history(recording) is None and not ends_unread(recording.facts)
+    has_history = require_history(recording) is None and require_response(recording) is None
+    assumptions_count = has_history and not makes_no_claim(recording.facts)
     if assumptions_count and not has_only_traffic(recording):
         return []
 

@@ -22,6 +22,7 @@ from raftmon.driver.analysis.verdict.attached import describe_attached
 from raftmon.driver.analysis.verdict.availability import measure_availability
 from raftmon.driver.analysis.verdict.checks import Answers, run_checks
 from raftmon.driver.analysis.verdict.documented import note_documented, note_known_crashes
+from raftmon.driver.analysis.verdict.exemptions import list_exemptions
 from raftmon.driver.analysis.verdict.experiment import collect_warnings
 from raftmon.driver.analysis.verdict.explanations import ABOUT_NODES, explain_anomalies
 from raftmon.driver.analysis.verdict.history import choose_checkers
@@ -49,6 +50,7 @@ def judge(recording: Recording, *, trusted: bool = True) -> Results:
 
     results = _add_verdict(_measure(recording), recording, answers)
     results.scenario = recording.results.scenario
+    results.exemptions = list_exemptions(recording)
     if recording.facts.liberties is None:
         # This compares times with and without faults. The clients of a test or a scenario need not work during both.
         results.checkers[AVAILABILITY] = measure_availability(recording, results, answers.results).to_row()

@@ -7,14 +7,16 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from raftmon.driver.analysis.results.rule_outcomes import select_user_rules
 from raftmon.driver.analysis.verdict.documented import DOCUMENTED, allows_reads, describe_stale_reads
 from raftmon.driver.analysis.verdict.history import has_only_traffic, select_recorded_keys
-from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, TEST_NAME, Result, Valid
+from raftmon.driver.checkers.base import TEST_NAME, Result, Valid
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.checkers.wire.checker import Wire
+from raftmon.driver.histories.outages import find_answered
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
+
+CHANGED_DATA = "its own rule changed data, so these checks do not count"
 
 
 class LeftOut(NamedTuple):
@@ -58,14 +60,22 @@ def require_one_log(recording: Recording) -> LeftOut | None:
     return LeftOut() if has_several_logs else None
 
 
-def ends_unread(facts: RunFacts) -> bool:
-    """Whether a test ended without what every run ends with: the final reads of a workload, on a healthy cluster."""
-    return facts.liberties is not None and not (facts.liberties.ran_workload and facts.health_after)
+def require_response(recording: Recording) -> LeftOut | None:
+    """A test without a workload may record only calls that it expects to fail. They show nothing about the data."""
+    liberties = recording.facts.liberties
+    if liberties is None or liberties.ran_workload:
+        return None
+    return None if find_answered(select_recorded_keys(recording).columns).any() else LeftOut()
+
+
+def makes_no_claim(facts: RunFacts) -> bool:
+    """Whether a test has ended without the final check, because it has failed, or has declared that it may."""
+    return facts.liberties is not None and facts.final_check is None
 
 
 def excuse_undecided(recording: Recording, result: Result) -> Result | LeftOut:
-    """A test that ``ends_unread`` makes no claim about its data. A check can accuse it, but need not confirm it."""
-    return LeftOut() if result.valid is Valid.UNKNOWN and ends_unread(recording.facts) else result
+    """A check can accuse a test that ``makes_no_claim``, but need not confirm it."""
+    return LeftOut() if result.valid is Valid.UNKNOWN and makes_no_claim(recording.facts) else result
 
 
 def excuse_forced_node(recording: Recording, result: Result) -> Result | LeftOut:
@@ -90,18 +100,6 @@ def excuse_documented_reads(recording: Recording, result: Result) -> Result | Le
     system = recording.settings.system
     if allows_reads(system, select_recorded_keys(recording)):
         return LeftOut(describe_stale_reads(system), DOCUMENTED)
-    return result
-
-
-def excuse_changed_data(recording: Recording, result: Result) -> Result | LeftOut:
-    """Consensus assumes that messages arrive unchanged. A test that changes them, and passes, expects anomalies."""
-    liberties = recording.facts.liberties
-    if liberties is None or liberties.has_failed or result.valid is Valid.YES or result.checker == ASSUMPTIONS_NAME:
-        return result
-
-    for name, counts in select_user_rules(recording.counters).items():
-        if counts.changed and name not in liberties.given_rules:
-            return LeftOut("its own rule changed data, so these checks do not count", finding=result.sentence)
     return result
 
 

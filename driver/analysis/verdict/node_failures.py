@@ -1,232 +1,190 @@
 """The one rule that says when a node has failed, in runs, tests, scenarios and the trials of ``explore``.
 
-A node has failed if ``exits`` objects to the way in which it has ended. It has also failed if it is a voter, runs at
-the end and does not serve, although a majority serves or runs, and nothing hinders it.
+A node has failed if ``exits`` objects to the way in which it has ended, or if it is a voter, runs at the end, and does
+not give the evidence of the final check. A later start does not undo a failure.
 
-A later start does not undo a failure. A system has to survive only what it promises. Faults define how hard they are
-(``FaultKind.hard``), and adapters what their system survives (``AdapterHooks.survives``). If that does not decide, or
-if the machine may be the cause, the result is *unknown*.
+A failure is *invalid* unless one of the ``exemptions`` covers it. If that exemption is only inferred, or if the machine
+may be the cause, the result is *unknown*.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES, UNCLEAR
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
-from raftmon.driver.analysis.anomalies.explain import tampered
-from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, list_lasting_rules
-from raftmon.driver.analysis.verdict.exits import FailedExit, find_roles, find_unnamed_removal_ns, list_failed_exits
+from raftmon.driver.analysis.verdict.exemptions import list_exemptions
+from raftmon.driver.analysis.verdict.exits import list_failed_exits
+from raftmon.driver.analysis.verdict.liberties import CHANGED_DATA, LeftOut
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import NEVER
-from raftmon.driver.storage.config import Settings
-from raftmon.driver.storage.fault_record import FaultRecord
+from raftmon.driver.storage.exemption import Exemption, Scope
+from raftmon.driver.storage.final_check import Duty, FinalCheck, VoterCheck
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import RunFacts
-from raftmon.driver.storage.rule_faults import list_rule_windows
 from raftmon.monitor.fidelity import Spoils, describe_drops, describe_starvation, find_disturbances
-from raftmon.monitor.stored_counters import Counters
-from raftmon.setup.util.events import NodeDied
 
 _ACCEPT = "--allow-crash accepts it"
 _ACCEPT_IN_TEST = "your own test accepts it with judge=False"
 
 
-class _DestructiveFault(NamedTuple):
-    """A fault that requires more of a system than to reconnect."""
-
-    name: str
-    start_ns: int
-    stop_ns: int | None
-    nodes: frozenset[str]
-    severity: str
-
-
 class _Failure(NamedTuple):
-    """What a node did. With a ``doubt``, the server may not be to blame. ``is_disturbed``: raftmon may be."""
+    """What a node did, and the exemptions that cover it.
+
+    With a ``doubt``, the server may not be to blame, and ``advice`` says how to find out. With a ``disturbance``,
+    raftmon may be.
+    """
 
     sentence: str
+    exemptions: Sequence[Exemption]
     doubt: str = ""
-    is_disturbed: bool = False
     advice: str = ""
+    disturbance: str = ""
+
+    @property
+    def declaration(self) -> Exemption | None:
+        """The first exemption that lets this failure pass."""
+        return next((exemption for exemption in self.exemptions if exemption.is_declared), None)
+
+    def describe_doubt(self) -> str:
+        """Return why the failure may not be the server's. Empty if it is."""
+        if self.doubt or not self.exemptions:
+            return self.doubt or self.disturbance
+        causes = dict.fromkeys(f"{exemption.cause} came before" for exemption in self.exemptions)
+        return f"whether it has to survive that is not known: {'; '.join(causes)}"
 
 
-def check_recovery(recording: Recording) -> list[Result]:
-    """Return a result if a node has failed, otherwise nothing."""
+def check_recovery(recording: Recording) -> Sequence[Result | LeftOut]:
+    """Return a result if a node has failed, or why its failure does not count. Otherwise return nothing."""
     facts = recording.facts
     if facts.running is None or facts.out_of_space or recording.settings.allow_crash or not recording.config.nodes:
         return []
-
-    failures = list(_NodeJudge(recording).find_failures())
-    details = {"exits": list(facts.exits), "not_serving": list(facts.not_serving), "running": list(facts.running)}
-    acceptance = _ACCEPT_IN_TEST if recording.config.test else _ACCEPT
-    if certain := [failure.sentence for failure in failures if not failure.doubt]:
-        advice = f"see the nodes' logs (nodes/NAME in the run's folder); {acceptance}"
-        return [Result(Valid.NO, RECOVERY, f"invalid: {'; '.join(certain)}", details).with_advice(advice)]
-    if not failures:
+    if not facts.exits and (facts.final_check is None or facts.final_check.has_passed):
         return []
 
-    doubts = "; ".join(f"{failure.sentence}; {failure.doubt}" for failure in failures)
-    remedies = dict.fromkeys(failure.advice for failure in failures if failure.advice)
-    advice = "run it again" if any(failure.is_disturbed for failure in failures) else "; ".join(remedies) or acceptance
+    exemptions = list_exemptions(recording)
+    failures = [*_list_exit_failures(recording, exemptions), *_list_final_failures(recording, exemptions)]
+    counting = [failure for failure in failures if failure.declaration is None]
+    if not counting:
+        return [_explain_exemption(failures, exemptions)] if failures else []
+
+    details = {"exits": list(facts.exits), "not_serving": list(facts.not_serving), "running": list(facts.running)}
+    acceptance = _ACCEPT_IN_TEST if recording.config.test else _ACCEPT
+    if certain := [failure.sentence for failure in counting if not failure.describe_doubt()]:
+        advice = f"see the nodes' logs (nodes/NAME in the run's folder); {acceptance}"
+        return [Result(Valid.NO, RECOVERY, f"invalid: {'; '.join(certain)}", details).with_advice(advice)]
+
+    doubts = "; ".join(f"{failure.sentence}; {failure.describe_doubt()}" for failure in counting)
+    advice = "; ".join(dict.fromkeys(failure.advice for failure in counting if failure.advice)) or acceptance
+    if any(failure.disturbance and not failure.exemptions for failure in counting):
+        advice = "run it again"
     return [Result(Valid.UNKNOWN, RECOVERY, f"unknown: {doubts}", details).with_advice(advice)]
 
 
-class _NodeJudge:
-    """Applies the rule to one recording."""
-
-    def __init__(self, recording: Recording) -> None:
-        self._recording = recording
-        self._facts = facts = recording.facts
-        self._settings = recording.settings
-        self._nodes = list(recording.config.nodes)
-        self._voter_count = min(len(self._nodes), recording.config.most_voters or len(self._nodes))
-        self._monitor = monitor = recording.counters
-        self._log = recording.log
-
-        self._tampered = [*tampered(recording), *describe_changed_data(monitor)]
-        if self._settings.scripts and monitor.modified and not describe_changed_data(monitor):
-            self._tampered.append("rules in Python may have changed what nodes sent")
-
-        self._unnamed_removal_ns = find_unnamed_removal_ns(recording)
-
-        survives = frozenset(SURVIVES if recording.config.survives is None else recording.config.survives)
-        faults = [*facts.faults, *self._list_kills()]
-        self._destructive = list(_find_destructive_faults(faults, len(self._nodes), survives))
-
-    def _list_kills(self) -> Iterator[FaultRecord]:
-        """Yield each kill and stop by a fault, a rule or a test."""
-        for downtime in self._log.downtimes:
-            if downtime.node in self._nodes and not isinstance(downtime.cause, NodeDied):
-                start_ns, stop_ns, nodes = downtime.start_ns, downtime.stop_ns, (downtime.node,)
-                yield FaultRecord("a kill", start_ns, stop_ns, downtime.predicate, nodes=nodes, hard=CRASH)
-
-    def find_failures(self) -> Iterator[_Failure]:
-        """Yield the failures that nothing excuses for certain."""
-        for end in list_failed_exits(self._recording):
-            yield from self._judge_exit(end)
-        if not self._may_be_hindered_at_end():
-            yield from self._judge_service()
-
-    def _judge_exit(self, end: FailedExit) -> Iterator[_Failure]:
-        for failure in self._unless_excused(end.sentence, end.node, end.at_ns, end.disturbance, is_stop=end.is_stop):
-            yield failure._replace(doubt=end.doubt or failure.doubt, advice=end.advice)
-
-    def _unless_excused(
-        self, sentence: str, node: str, at_ns: int, disturbance: str = "", *, is_stop: bool = False
-    ) -> Iterator[_Failure]:
-        """Yield a failure with what might excuse it, unless an earlier fault certainly does."""
-        doubts = list(self._tampered)
-        for fault in self._destructive:
-            if fault.start_ns > at_ns or (fault.nodes and node not in fault.nodes):
-                continue
-            if is_stop and fault.severity in (CRASH, CRASH_OF_MOST) and (fault.stop_ns or NEVER) > at_ns:
-                continue  # the stop itself: a server that cannot start again must still be able to end
-            if fault.severity != UNCLEAR:
-                return
-            doubts.append(f"{fault.name} came before")
-
-        if doubts:
-            yield _Failure(sentence, f"whether it has to survive that is not known: {'; '.join(doubts)}")
-        else:
-            yield _Failure(sentence, disturbance, is_disturbed=bool(disturbance))
-
-    def _may_be_hindered_at_end(self) -> bool:
-        """Whether the run itself may have kept the nodes from serving."""
-        if any(fault.error for fault in self._facts.faults):
-            return True
-        return _may_have_rules_at_end(self._settings, self._monitor, self._facts)
-
-    def _judge_service(self) -> Iterator[_Failure]:
-        """Yield the running voters that did not serve at the end, or the majority if no node did."""
-        facts = self._facts
-        reads = facts.final_reads
-        if facts.health_after is False and not (reads.wanted and reads.unread != reads.wanted):
-            yield from self._judge_silent_majority()
-            return
-        if self._unnamed_removal_ns != NEVER:
-            return
-
-        for node, waited_s in facts.not_serving.items():
-            # The nodes of some systems are ready only together. Then their answers to the final reads decide.
-            if node in (facts.running or ()) and (facts.health_after or (reads.by_node or {}).get(node) == 0):
-                sentence = f"{node} ran {self._describe_end()}, and did not serve within {waited_s:.0f} s"
-                yield from self._unless_excused(sentence, node, NEVER, self._describe_disturbance(waited_s))
-
-    def _judge_silent_majority(self) -> Iterator[_Failure]:
-        """Yield a failure if a majority ran, and no quorum served. In doubt, the final reads make it *unknown*."""
-        if self._tampered or any(fault.severity == UNCLEAR for fault in self._destructive):
-            return
-        if self._monitor.finished and any(
-            disturbance.spoils is Spoils.RECORD for disturbance in find_disturbances(self._monitor, math.inf)
-        ):
-            return
-
-        # A fault that names no nodes affects all of them.
-        damaged = {node for fault in self._destructive for node in fault.nodes or self._nodes}
-        roles = find_roles(self._nodes, self._log, NEVER)
-        running = [node for node in self._facts.running or () if node in self._nodes and roles[node] == "voter"]
-        healthy = [node for node in running if node not in damaged]
-        # If only some nodes vote, each of the missing ones may be a voter.
-        if 2 * (len(self._nodes) - len(healthy)) < self._voter_count:
-            waited_s = self._settings.start_timeout_s
-            majority = f"{', '.join(healthy)} ran {self._describe_end()}, a majority"
-            disturbance = self._describe_disturbance(waited_s)
-            yield _Failure(
-                f"{majority}, and no quorum served clients within {waited_s:g} s", disturbance, is_disturbed=True
-            )
-
-    def _describe_end(self) -> str:
-        return "after the last heal" if any(fault.did for fault in self._facts.faults) else "at the end"
-
-    def _describe_disturbance(self, waited_s: float) -> str:
-        """Return how the monitor may have kept the nodes from serving after the work's end, or an empty text."""
-        if drops := next(describe_drops(self._monitor), None):  # at any time: a follower may still be catching up
-            return drops.sentence
-        ended_ns = self._facts.ended_ns or 0
-        return describe_starvation(self._monitor, ended_ns, ended_ns + round(waited_s * 1e9))
+def _explain_exemption(failures: Sequence[_Failure], exemptions: Iterable[Exemption]) -> LeftOut:
+    """Say which failures pass, and why. Those after a test's own rule get the warning of its anomalies."""
+    sentences = "; ".join(failure.sentence for failure in failures)
+    causes = dict.fromkeys(failure.declaration.cause for failure in failures if failure.declaration)
+    if any(Scope.DATA in exemption.checks and exemption.cause in causes for exemption in exemptions):
+        return LeftOut(CHANGED_DATA, finding=sentences)
+    return LeftOut(f"{sentences}, which is allowed after {', '.join(causes)}", RECOVERY)
 
 
-def exceeds_promises(faults: Iterable[FaultRecord], size: int, survives: Collection[str]) -> bool:
-    """Whether one of these faults is certainly more than a cluster of ``size`` nodes promises to survive."""
-    return any(fault.severity != UNCLEAR for fault in _find_destructive_faults(faults, size, survives))
+def _select(exemptions: Iterable[Exemption], check: Scope, node: str, at_ns: int = NEVER) -> list[Exemption]:
+    return [exemption for exemption in exemptions if exemption.covers(check, node, at_ns)]
 
 
-def _find_destructive_faults(
-    faults: Iterable[FaultRecord], size: int, survives: Collection[str]
-) -> Iterator[_DestructiveFault]:
-    """Yield the faults that the system does not promise to survive. Simultaneous crashes count together."""
-    injected = [fault for fault in faults if fault.did and fault.has_begun]
-    crashes = [fault for fault in injected if fault.hard == CRASH]
-    for fault in injected:
-        severity = fault.hard
-        nodes = frozenset(fault.nodes)
-        start_ns = fault.requested_ns or fault.start_ns
-        if severity == CRASH:
-            is_majority_down = 2 * len(_find_crashed_nodes(crashes, start_ns)) > size
-            if is_majority_down and CRASH in survives:
-                severity = CRASH_OF_MOST
-                nodes = frozenset()  # no names means all nodes
-        if severity and severity not in survives:
-            yield _DestructiveFault(fault.name, start_ns, fault.stop_ns, nodes, severity)
+def _list_exit_failures(recording: Recording, exemptions: Sequence[Exemption]) -> Iterator[_Failure]:
+    for end in list_failed_exits(recording):
+        covering = _select(exemptions, Scope.STOPS if end.is_stop else Scope.EXITS, end.node, end.at_ns)
+        yield _Failure(end.sentence, covering, end.doubt, end.advice, end.disturbance)
 
 
-def _find_crashed_nodes(crashes: Iterable[FaultRecord], at_ns: int) -> set[str]:
-    """Return the nodes of the crashes that had begun at a time, and were not yet healed."""
-    nodes: set[str] = set()
-    for crash in crashes:
-        is_healed = crash.stop_ns and crash.stop_ns <= at_ns
-        if (crash.requested_ns or crash.start_ns) <= at_ns and not is_healed:
-            nodes.update(crash.nodes)
-    return nodes
+def _list_final_failures(recording: Recording, exemptions: Sequence[Exemption]) -> Iterator[_Failure]:
+    """Yield the voters that failed the final check, or their majority if the cluster as a whole did not work."""
+    check = recording.facts.final_check
+    if check is None or not check.voters:
+        return
+    end = "after the last heal" if any(fault.did for fault in recording.facts.faults) else "at the end"
+    within = f"within {check.waited_s:.0f} s"
+    disturbance = _describe_disturbance(recording, check)
+
+    if check.write_error or not _has_any_node_worked(recording, check):
+        failure = f"no quorum served clients {within}"
+        if check.has_quorum:
+            failure = f"committed no write {within}: {check.write_error}"
+        yield _judge_majority(recording, check, exemptions, f"ran {end}, a majority, and {failure}", disturbance)
+        return
+
+    for node in _list_failed_voters(recording, check):
+        sentence = f"{node} ran {end}, and {_describe_unmet(check, check.voters[node], within)}"
+        yield _Failure(sentence, _select(exemptions, Scope.FINAL_CHECK, node), disturbance=disturbance)
 
 
-def _may_have_rules_at_end(settings: Settings, monitor: Counters, facts: RunFacts) -> bool:
-    """Whether rules of the user may have been in force while the recovery was judged."""
-    if facts.lifted_rules is not None:
-        return bool(list_lasting_rules(monitor))  # added after the others were lifted
-    if settings.scripts or any("@" not in rule for rule in settings.rules):
-        return True
-    return any(window.stop_ns is None for window in list_rule_windows(monitor, None, facts.ended_ns))
+def _has_any_node_worked(recording: Recording, check: FinalCheck) -> bool:
+    return check.has_quorum or any(_has_answered(recording, check, node) for node in check.voters)
+
+
+def _has_answered(recording: Recording, check: FinalCheck, node: str) -> bool:
+    """Whether a node has answered the read of the final check or, if there was none, one of the final reads."""
+    if check.has_read:
+        return Duty.READ not in check.voters[node].unmet
+    return bool(recording.facts.final_reads.by_node.get(node))
+
+
+def _list_failed_voters(recording: Recording, check: FinalCheck) -> list[str]:
+    """Return the voters that have failed. If nodes are ready only together, their answers to reads decide."""
+    failed = check.list_failed()
+    if check.has_quorum:
+        return failed
+    working = [
+        node for node in failed if check.voters[node].unmet == (Duty.SERVE,) and _has_answered(recording, check, node)
+    ]
+    culprits = [node for node in failed if node not in working]
+    return culprits if culprits or check.absent else failed
+
+
+def _describe_unmet(check: FinalCheck, voter: VoterCheck, within: str) -> str:
+    if Duty.SERVE in voter.unmet:
+        return f"did not serve {within}"
+    if Duty.HOLD_WRITE in voter.unmet:
+        entry = "the leader's commit index" if check.waiver else "a write that the cluster had committed"
+        return f"did not show {within} that it has {entry}"
+    return f"did not answer a read of the last write {within}: {voter.error}"
+
+
+def _judge_majority(
+    recording: Recording, check: FinalCheck, exemptions: Sequence[Exemption], predicate: str, disturbance: str
+) -> _Failure:
+    """Return the failure of the cluster. It is covered if the voters without an exemption are no majority."""
+    size = len(check.voters) + len(check.absent)
+    voter_count = min(size, recording.config.most_voters or size)
+    by_node = {node: _select(exemptions, Scope.FINAL_CHECK, node) for node in check.voters}
+
+    def is_majority(nodes: Sequence[str]) -> bool:
+        return 2 * (size - len(nodes)) < voter_count  # if only some nodes vote, each of the others may be a voter
+
+    obliged = [node for node, own in by_node.items() if not any(exemption.is_declared for exemption in own)]
+    certain = [node for node in obliged if not by_node[node]]
+    if is_majority(certain):
+        return _Failure(f"{', '.join(certain)} {predicate}", (), disturbance=disturbance)
+    if is_majority(obliged):
+        return _Failure(f"{', '.join(obliged)} {predicate}", [each for node in obliged for each in by_node[node]])
+
+    declared = [exemption for own in by_node.values() for exemption in own if exemption.is_declared]
+    loss = Exemption(f"the loss of {', '.join(check.absent)}", (Scope.FINAL_CHECK,), (), 0, is_declared=True)
+    return _Failure(f"{', '.join(by_node)} {predicate}", declared or [loss])
+
+
+def _describe_disturbance(recording: Recording, check: FinalCheck) -> str:
+    """Return how raftmon may have kept the nodes from working, or missed their evidence. Empty if it has not."""
+    counters = recording.counters
+    if drops := next(describe_drops(counters), None):  # at any time: a follower may still be catching up
+        return drops.sentence
+    if any(voter.unmet == (Duty.HOLD_WRITE,) for voter in check.voters.values()):
+        if check.was_recorder_late:
+            return "the recorder had not decoded the last messages"
+        gaps = (gap for gap in find_disturbances(counters, math.inf) if gap.spoils is Spoils.RECORD)
+        if counters.finished and (gap := next(gaps, None)):
+            return gap.sentence
+    return describe_starvation(counters, check.began_ns, check.began_ns + round(check.waited_s * 1e9))

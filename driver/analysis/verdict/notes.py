@@ -15,6 +15,7 @@ from raftmon.driver.analysis.verdict.liberties import LeftOut
 from raftmon.driver.checkers.base import TEST_NAME
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.config import StoredSettings
+from raftmon.driver.storage.final_check import Evidence, FinalCheck
 from raftmon.driver.storage.results import NoteRow, Results, RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.stored_counters import Counters
@@ -53,9 +54,29 @@ def collect_notes(
         yield NoteRow(topic="Raft", text=text)
     if has_final_reads and (partly := describe_partial_reads(facts.final_reads)):
         yield NoteRow(topic="final reads", text=partly)
+    for text in _describe_unchecked_nodes(facts.final_check) if facts.final_check else ():
+        yield NoteRow(topic="replicas", text=text)
     if raised := facts.clients.raised:
         text = f"operations have no known outcome where the adapter's client fails: {raised}"
         yield NoteRow(topic="history", text=text)
+
+
+def _describe_unchecked_nodes(check: FinalCheck) -> Iterator[str]:
+    """Yield what the final check could not require."""
+    if not check.voters:
+        yield f"no node was checked at the end, because no majority ran without {enumerated(check.absent)}"
+        return
+    if check.absent:
+        yield f"{enumerated(check.absent)} did not take part in the final check"
+    if check.waiver:
+        yield f"no write was required at the end, because {check.waiver}"
+    if unchecked := [node for node, voter in check.voters.items() if voter.evidence is Evidence.UNAVAILABLE]:
+        yield (
+            f"whether the last write has reached {enumerated(unchecked)} was not checked: raftmon can read neither "
+            "this system's stores nor its acknowledgements"
+        )
+    if refusing := [node for node, voter in check.voters.items() if voter.refuses_reads]:
+        yield f"no read was required of {enumerated(refusing)}, because only some nodes of this system serve clients"
 
 
 def tell_liberties(results: Results, left_out: Mapping[str, LeftOut]) -> None:

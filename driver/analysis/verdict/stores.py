@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from raftmon.driver.analysis.verdict.exemptions import list_exemptions
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.stores_agree import StoresAgree
+from raftmon.driver.histories.history import NEVER
 from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.exemption import Scope
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import STORES, RunFolder
 from raftmon.setup.util.events import MemberChanged
@@ -20,7 +23,21 @@ def check_stores(recording: Recording) -> list[Result]:
     if not path.exists():
         return []
     changed = {change.node for change in recording.log.select(MemberChanged)}
-    return [check_safely(StoresAgree(set(recording.config.nodes) - changed), read_history(path))]
+    lost = _list_lost_nodes(recording)
+    queries = read_history(path)
+    queries = queries.with_operations(query for query in queries if query.node not in lost)
+    return [check_safely(StoresAgree(set(recording.config.nodes) - changed - lost), queries)]
+
+
+def _list_lost_nodes(recording: Recording) -> set[str]:
+    """Return the voters that have no store to compare: they did not run at the end, or were allowed to stop working."""
+    check = recording.facts.final_check
+    if check is None or check.has_passed:
+        return set()
+    declared = [exemption for exemption in list_exemptions(recording) if exemption.is_declared]
+    failed = check.list_failed()
+    stopped = {node for node in failed if any(each.covers(Scope.FINAL_CHECK, node, NEVER) for each in declared)}
+    return {*check.absent, *stopped}
 
 
 def store_words(folder: RunFolder) -> dict[str, str]:

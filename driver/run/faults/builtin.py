@@ -145,7 +145,7 @@ def node_kinds(names: tuple[str, ...]) -> dict[str, FaultKind]:
 
 def on_member(fault: Callable[[str, str], Fault], summary: str) -> FaultKind:
     """Return the row of a fault that changes one member through the leader."""
-    return FaultKind(fault, summary, NODE, least_nodes=2, leader=True, hard=DAMAGE)
+    return FaultKind(fault, summary, NODE, least_nodes=2, leader=True)
 
 
 def _api_fault_factory(operation: str, selector: str = "leader") -> Callable[..., Fault]:
@@ -469,7 +469,6 @@ FAULTS: dict[str, FaultKind] = {
         "adds a member, removed when the fault ends",
         spares=1,
         leader=True,
-        hard=DAMAGE,
     ),
     "member-remove": on_member(MemberFault, "removes a member, added again (empty) when the fault ends"),
     "member-replace": on_member(partial(MemberFault, joins=True), "replaces a member by an empty one"),

@@ -15,9 +15,9 @@ import msgspec
 
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.verdict.checks import Kind, run_checks
+from raftmon.driver.analysis.verdict.exemptions import exceeds_promises
 from raftmon.driver.analysis.verdict.history import choose_checkers
 from raftmon.driver.analysis.verdict.invariants import new_violations
-from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
 from raftmon.driver.checkers.base import INVARIANTS_NAME, Result, Valid, combine
 from raftmon.driver.run.cluster.health import has_lasting_rules, nodes_answering
 from raftmon.driver.run.config import RunConfig
@@ -181,8 +181,7 @@ class FaultExecutor:
         Only a cluster that ``must_recover`` gets the full time, so only then do the run's facts say what did not serve.
         """
         if must_recover and not self._describe_first_exit():
-            run.await_recovery()
-            has_recovered = bool(run.facts.health_after) and not run.facts.not_serving
+            has_recovered = run.check_voters().has_passed
         else:
             has_recovered = bool(until(lambda: self._describe_first_exit() or self._all_serve(), _RECOVER_S))
         return self._describe_first_exit() or (None if has_recovered else "not every node serves after the heal")

@@ -68,18 +68,14 @@ def upgrade_results(content: Mapping[str, Any], read_history: Callable[[], Histo
     _upgrade_rows(results, "explanations", lambda row: _upgrade_explanation(row, checker_by_sentence))
     _upgrade_rows(results, "outages", lambda row: _upgrade_outage(row, results))
     if "settled_checks" not in results and results.get("checkers"):
-        results["settled_checks"] = _list_settled_checks(results.get("test"))
+        results["settled_checks"] = list(_CHECKS_OF_FACTS)  # earlier releases stored too few facts to repeat them
+    match content:
+        case {"test": {"left_out": list(left_out)}, "checkers": dict()} if "final_check" not in content:
+            # Those releases left out checks that today's rules would make.
+            results["settled_checks"] = [*results.get("settled_checks", ()), *map(str, left_out)]
     if "notes" not in results:
         results["notes"] = _find_notes(results, checker_by_sentence)
     return results
-
-
-def _list_settled_checks(test: Any) -> list[str]:
-    """Earlier releases stored too few facts to repeat some checks, and of a test's liberties only the effect."""
-    match test:
-        case {"left_out": list(left_out)}:
-            return [*_CHECKS_OF_FACTS, *map(str, left_out)]
-    return list(_CHECKS_OF_FACTS)
 
 
 def upgrade_facts(content: Mapping[str, Any], read_history: Callable[[], History]) -> dict[str, Any]:
@@ -93,7 +89,23 @@ def upgrade_facts(content: Mapping[str, Any], read_history: Callable[[], History
     match facts.get("final_reads"):
         case {"wanted": int(wanted), "made": int(made), **others} if others.get("unread") is None:
             facts["final_reads"] = facts["final_reads"] | {"unread": _count_unread_keys(wanted, made, read_history)}
+    if "final_check" not in facts:
+        facts["final_check"] = _derive_final_check(facts)
     return facts
+
+
+def _derive_final_check(facts: Mapping[str, Any]) -> dict[str, Any] | None:
+    """Up to format 3, the voters were only asked whether they serve, and a test without a workload made no claim."""
+    match facts:
+        case {"running": list(running), "not_serving": dict(silent), "liberties": None | dict() as liberties}:
+            has_workload = liberties is None or liberties.get("ran_workload")
+            if silent or (facts.get("health_after") and has_workload):
+                return {
+                    "began_ns": facts.get("ended_ns") or 0,
+                    "waited_s": next(iter(silent.values()), 0.0),
+                    "voters": {node: {"unmet": ["serve"] if node in silent else []} for node in map(str, running)},
+                }
+    return None
 
 
 def _upgrade_rows(content: dict[str, Any], name: str, upgrade: Callable[[dict[str, Any]], dict[str, Any]]) -> None:

@@ -42,7 +42,6 @@ from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, SteeredNetwo
 from raftmon.driver.testing.steering.pending import Pending, Proposal
 from raftmon.driver.testing.steering.progress.watch import ProgressWatch
 from raftmon.monitor.raft.codecs.by_names.nesting import IDS_PER_TERM
-from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.shipped_files import locate
@@ -159,9 +158,9 @@ class TestRaft(SteeredNetwork):
         """Heal everything, then require that the nodes have a leader and equal logs. Return a line for ``kept``.
 
         The nodes in ``gone`` are exempt, and are killed. All rules of the test are removed, and all other nodes run
-        again. They must be a majority. The test fails if the messages prove that they are stuck, and is unknown if they
-        are merely silent. A node in ``may_exit`` is not started again, and need not catch up. ``nodes``, ``term`` and
-        ``index`` are set.
+        again. They must be a majority, and pass the final check of every run. The test fails sooner if the messages
+        prove that they are stuck. A node in ``may_exit`` is not started again, and need not catch up. ``nodes``,
+        ``term`` and ``index`` are set.
         """
         inner = self.cluster.inner
         gone = resolve_hosts(self.cluster, "raft.require_progress", gone)
@@ -171,7 +170,7 @@ class TestRaft(SteeredNetwork):
             return "fewer than two members remain"
 
         watch = ProgressWatch(inner, self._log, nodes, leaving=self.may_exit)
-        reign = Recovery(self, watch, self._require_alive, self.new_key).await_end()
+        reign = Recovery(self, watch, self._require_alive).await_end()
         self.nodes = [reign.leader, *(node for node in nodes if node != reign.leader and node not in self.may_exit)]
         self.term = reign.term
         self.index = reign.last_index
@@ -194,24 +193,24 @@ class TestRaft(SteeredNetwork):
         inner = self.cluster.inner
         self._require_alive()
         self._gone |= set(gone)
+        inner.gone = self._gone | self.may_exit
         for node in self._gone & set(inner.alive()):
             FaultInjector(inner).inject("kill", node, host=False)
 
-        self.cluster.heal()
         if inner.spec.scripts or any(rule != FOLLOW_STREAMS for rule in inner.spec.rules):
             inner.lift_user_rules("for the heal")
+        self.cluster.run.heal()
         self.remove_rules()
 
-        staying = [node for node in self.cluster.nodes if node not in self._gone | self.may_exit]
-        nodes = list(dict.fromkeys([*staying, *inner.alive()]))  # with the spares that have joined
-        for node in nodes:
-            if inner.spec.disks:
-                inner.disk(node).behave(DiskBehaviour())
-            if node not in inner.alive():
-                inner.start(node)
-            elif inner.stopped(node):
-                self.cluster.resume(node)
-        return nodes
+        for voter in inner.list_voters():  # even if the system does not promise to survive that
+            if voter.name not in inner.gone and voter.name not in inner.alive():
+                inner.start(voter.name)
+        return list(inner.alive())
+
+    def close(self) -> None:
+        """Close the record of messages. The nodes that are gone or may exit need not work at the end of the test."""
+        self.cluster.inner.gone = self._gone | self.may_exit
+        super().close()
 
     # What the messages show about the system.
 

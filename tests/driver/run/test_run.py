@@ -1,5 +1,6 @@
 """The steps of a ``Run``, as tests, scenarios and trials take them. test_runner.py has those of ``raftmon run``."""
 
+import signal
 from dataclasses import replace
 
 import pytest
@@ -13,7 +14,9 @@ from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Topology
+from raftmon.setup.util.waiting import eventually
 from tests.driver.run.cluster.simulation import NODES, START_TIMEOUT_S
+from tests.driver.run.cluster.virtual_time import KERNEL_POLL_S
 
 SPEC = ClusterSpec(Topology.star(3), system="fake", start_timeout_s=START_TIMEOUT_S)
 
@@ -105,15 +108,48 @@ def test_a_death_is_noted_once_and_stays_available_to_the_caller(simulation, cre
         assert run.facts.deaths == run.cluster.deaths() != []
 
 
-def test_a_second_end_of_the_work_forgets_the_recovery_after_the_first(simulation, create):
+def test_settling_heals_what_was_left_in_force_and_checks_the_voters(simulation, create):
+    healed = []
     with create() as run:
-        first_end_ns = run.end_work()
-        run.await_recovery()
-        assert run.facts.health_after
-        simulation.time.sleep(1)
+        run.healers.append(lambda: healed.append("a cut"))
+        run.cluster.kill("n1")
+        run.cluster.pause("n2")
+        run.settle()
 
-        assert run.end_work() == first_end_ns + 1_000_000_000
-        assert run.facts.health_after is None
+        assert (healed, run.cluster.stopped("n2"), run.facts.running) == (["a cut"], False, NODES)
+        assert run.facts.final_check.has_passed
+        assert run.facts.health_after
+
+
+@pytest.mark.parametrize(
+    ("killed", "why", "running"),
+    [
+        (["n3"], lambda cluster: cluster.gone.add("n3"), ["n1", "n2"]),
+        (["n3"], lambda cluster: cluster.member_roles.update(n3="removed"), ["n1", "n2"]),
+        (["n3"], lambda cluster: setattr(cluster, "list_reported_roles", lambda _node: ["removed"]), ["n1", "n2"]),
+        (["n3"], lambda cluster: setattr(cluster.adapter, "survives", []), ["n1", "n2"]),
+        (["n3"], lambda cluster: setattr(cluster.adapter, "survives", ["crash"]), NODES),
+        (["n2", "n3"], lambda cluster: setattr(cluster.adapter, "survives", ["crash"]), ["n1"]),
+    ],
+)
+def test_a_killed_node_comes_back_only_as_a_member_that_promises_to(create, killed, why, running):
+    with create() as run:
+        for node in killed:
+            run.cluster.kill(node)
+        why(run.cluster)
+        run.settle()
+
+        assert run.facts.running == running
+
+
+def test_settling_revives_no_node_that_has_failed_by_itself(simulation, create):
+    with create() as run:
+        simulation.crash("n3")
+        simulation.processes["n2"].send_signal(signal.SIGSTOP)
+        eventually(lambda: run.cluster.stopped("n2"), "the stop", poll_s=KERNEL_POLL_S)
+        run.settle()
+
+        assert (run.facts.running, run.cluster.stopped("n2")) == (["n1", "n2"], True)
 
 
 def test_a_trial_has_its_own_history_and_facts_on_the_running_cluster(simulation, simulated_run, create):

@@ -75,7 +75,7 @@ def test_the_plan_and_what_the_adapter_declares_are_saved_before_the_start(simul
         folder = simulated_run.folder
         saved = folder.read(CONFIG)
         assert {name: saved[name] for name in DECLARATIONS} == DEFAULTS | declared
-        assert saved["format"] == 3
+        assert saved["format"] == 4
         assert folder.read("plan.json")["config"]["seed"] == "7"
         assert folder.is_live
         assert (folder.path / ".reserve").exists()
@@ -183,7 +183,7 @@ def test_the_cluster_has_the_start_timeout_to_recover(simulation, simulated_run,
     facts = simulated_run.execute()
 
     assert (facts.health_before, facts.health_after) == (True, is_healthy)
-    assert simulated_run.messages == ["no quorum answers; waiting for it, for at most 20 s"]
+    assert simulated_run.messages == ["waiting for n1, n2 to serve, for at most 20 s"]
 
 
 @pytest.mark.parametrize(("last_leader", "logged"), [("n1", ["n1"]), ("n2", ["n1", "n2"])])

@@ -100,7 +100,7 @@ def test_an_index_or_run_of_a_newer_raftmon_is_left_alone_and_told(tmp_path: Pat
     written = (tmp_path / run_list.INDEX).read_bytes()
     assert [(run["system"], run["verdict"]) for run in select_runs(tmp_path)] == [("nats", "valid"), (None, "newer")]
     told = capsys.readouterr().err
-    assert "config.json is of format 7, and this raftmon reads formats up to 3" in told
+    assert "config.json is of format 7, and this raftmon reads formats up to 4" in told
     assert f"{run_list.INDEX} is of format 99, and this raftmon reads formats up to 3" in told
     assert (tmp_path / run_list.INDEX).read_bytes() == written
 

@@ -15,7 +15,7 @@ INTERNAL_MEMBERS = {
         __init__ inspect_restored codecs monitor_pid why_monitor_died check_alive show_rule_output
         start_guard describe_hindrance lift_user_rules restore_user_rules begin_clock acts start_requested revive
         find_removal_ns deaths take_deaths list_exits restarted spawn list_voters
-        is_undisturbed read_counters has_left list_reported_roles start_limit_s
+        find_waiver list_voting_members read_counters has_left list_reported_roles start_limit_s
         find_busiest_group hides_leader has_read_message has_shown_leader
         find_leader arm armed find_hit_links message_reach silence_hosts start_once_with program application_hosts
         record_call release_holds
@@ -25,13 +25,13 @@ INTERNAL_MEMBERS = {
     "MessageView": "of",
     # raftmon.scenario
     "Scenario": "beyond_tcp status status_source fix",
-    "Stage": "__init__ close",
+    "Stage": "__init__ close settle",
     # raftmon.systems
     "Topology": "star with_spares with_members",
     # raftmon.testing
     "Phase": "labels",
     "Application": "__init__",
-    "Load": "__init__ close check_progress restore_rules",
+    "Load": "__init__ close check_progress end_faults restore_rules",
     "TestClients": "__init__",
     "TestCluster": "__init__ close seed_choices fault_count has_read_message",
     "TestHistory": "__init__",

@@ -7,7 +7,7 @@ import sqlite3
 
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data
-from raftmon.driver.analysis.verdict.node_failures import exceeds_promises
+from raftmon.driver.analysis.verdict.exemptions import exceeds_promises
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.observed_cluster import ObservedCluster

@@ -7,9 +7,12 @@ from msgspec import structs
 
 from raftmon.adapters.hooks import CRASH, POWER_CUT, SURVIVES
 from raftmon.driver.analysis.verdict.node_failures import check_recovery
-from raftmon.driver.checkers.base import Valid
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.run.faults.registry import fault_kind
-from raftmon.driver.storage.results import ExitKind, ExitRow, FinalReads, RunFacts
+from raftmon.driver.storage.fault_record import CutPeriod
+from raftmon.driver.storage.final_check import Duty, FinalCheck, VoterCheck
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import ExitKind, ExitRow, FinalReads, Liberties, RunFacts
 from raftmon.setup.util.events import (
     MemberChanged,
     NodeKilled,
@@ -41,24 +44,38 @@ def exited(node, at_s, how=ExitKind.BY_ITSELF, *, exit_code=2, grace_s=30.0, sta
     return ExitRow(node, node, at_s * S, exit_code, how, grace_s, stayed_down)
 
 
+def make_check(running=NODES, *, waited_s=60, unmet=None, **fields):
+    """``unmet`` has the duties that each voter has not met."""
+    voters = {node: VoterCheck(tuple((unmet or {}).get(node, ())), error="status 500") for node in running}
+    absent = [node for node in NODES if node not in running]
+    has_majority = len(voters) > len(absent)
+    return FinalCheck(began_ns=9 * S, waited_s=waited_s, voters=voters if has_majority else {}, absent=absent, **fields)
+
+
 def judged(
-    *faults, ended=(), served=True, running=None, tampered=(), monitor=None, survives=SURVIVES, seen=None, **config
+    *faults, ended=(), served=True, running=None, copied=None, monitor=None, survives=SURVIVES, seen=None, **config
 ):
-    """``seen`` has further facts, the log's ``events``, and ``removed_ns``."""
+    """``seen`` has further facts, the log's ``events``, ``removed_ns``, and the arguments of the final ``check``.
+
+    ``copied`` is the action that a rule took on an append, and its second.
+    """
     seen = {"exits": [exited(*end) for end in ended], "final_reads": READ if served else UNREAD, **(seen or {})}
     log = RunLog(seen.pop("events", ()))
-    removed_ns = seen.pop("removed_ns", None)
+    messages = make_messages(removed_ns=seen.pop("removed_ns", None))
+    if copied:
+        messages.execute("INSERT INTO messages VALUES (2, ?, 'MsgApp', 1, ?)", (copied[1] * S, copied[0]))
+
     running = [node for node in NODES if node not in dict(ended)] if running is None else running
-    facts = RunFacts(began_ns=0, ended_ns=9 * S, health_after=served, faults=list(faults), running=running, **seen)
-    plan = {
-        "config": {"start_timeout_s": 60, **config},
-        "nodes": dict.fromkeys(NODES, ("", None)),
-        "survives": list(survives),
-    }
-    messages = make_messages(removed_ns=removed_ns)
-    with patch("raftmon.driver.analysis.verdict.node_failures.tampered", return_value=tampered):
-        found = check_recovery(make_recording(facts, plan, counters=make_counters(monitor), log=log, messages=messages))
-    return (found[0].valid, found[0].sentence) if found else (None, "")
+    silence = {} if served else {"unmet": dict.fromkeys(running, (Duty.SERVE,)), "write_error": "no leader"}
+    check = make_check(running, **silence | seen.pop("check", {}))
+    facts = RunFacts(began_ns=0, ended_ns=9 * S, final_check=check, faults=list(faults), running=running, **seen)
+    plan = {"config": config, "nodes": dict.fromkeys(NODES, ("", None)), "survives": list(survives)}
+    found = check_recovery(make_recording(facts, plan, counters=make_counters(monitor), log=log, messages=messages))
+    return next(((row.valid, row.sentence) for row in found if isinstance(row, Result)), (None, ""))
+
+
+def lacking(node, duty=Duty.SERVE, **fields):
+    return {"check": {"unmet": {node: [duty]}, **fields}}
 
 
 def test_nothing_is_said_where_all_came_back():
@@ -99,7 +116,7 @@ def test_crashes_of_a_majority_count_as_such_only_if_they_are_down_together():
     assert judged(*apart, served=False, survives=[CRASH])[0] is Valid.NO
 
 
-@pytest.mark.parametrize("name", ["wal-truncate", "full-disk", "disk-error", "bit-flip", "member-remove"])
+@pytest.mark.parametrize("name", ["wal-truncate", "full-disk", "disk-error", "bit-flip"])
 def test_a_damaged_disk_excuses_its_own_node_and_not_the_majority(name):
     harm = fault(name, "n2")
     assert judged(harm, ended=[("n2", 4)]) == (None, "")
@@ -112,12 +129,49 @@ def test_what_cannot_be_decided_is_unknown_with_the_reason():
     valid, sentence = judged(fault("clock-jump", "n2"), ended=[("n2", 4)])
     assert valid is Valid.UNKNOWN
     assert "whether it has to survive that is not known: clock-jump came before" in sentence
-    valid, sentence = judged(ended=[("n2", 4)], tampered=["rules copied or forged 3 MsgApp"])
+    assert judged(fault("clock-jump", "n1"), ended=[("n2", 4)])[0] is Valid.NO
+    valid, sentence = judged(ended=[("n2", 4)], copied=("duplicate", 3))
     assert valid is Valid.UNKNOWN
-    assert "rules copied or forged 3 MsgApp" in sentence
-    changed = {"finished": True, "modified": 3}
+    assert "the copying or forging of 1 MsgApp came before" in sentence
+    changed = {"finished": True, "modified": 3, "rules": {"mine": {"hits": 3, "scripted": True}}}
     assert judged(ended=[("n2", 4)], monitor=changed, scripts=["mine.py"])[0] is Valid.UNKNOWN
-    assert judged(ended=[("n2", 4)], monitor=changed)[0] is Valid.NO
+    assert judged(ended=[("n2", 4)], monitor={"finished": True, "modified": 3})[0] is Valid.NO
+
+
+@pytest.mark.parametrize("copied", [("duplicate", 5), ("forge", 5), ("duplicate packet", 3)])
+def test_neither_a_later_copy_nor_a_duplicated_packet_exempts_a_crash(copied):
+    assert judged(ended=[("n2", 4)], copied=copied)[0] is Valid.NO
+
+
+@pytest.mark.parametrize(
+    ("failure", "changed_at_s", "valid"),
+    [
+        ({"exits": [exited("n2", 4)]}, 3, None),
+        ({"exits": [exited("n2", 4)]}, 5, Valid.NO),
+        ({"exits": [exited("n3", 4)]}, 3, Valid.UNKNOWN),
+        (lacking("n2"), 3, Valid.UNKNOWN),
+    ],
+)
+def test_a_test_that_changes_data_expects_only_later_crashes_on_that_link(failure, changed_at_s, valid):
+    monitor = {
+        "rules": {"r1": {"hits": 1, "changed": 1, "first_change_ns": changed_at_s * S}},
+        "rule_windows": [{"name": "r1", "hits": 1, "hit_links": ["n1->n2"]}],
+    }
+    assert judged(seen={**failure, "liberties": Liberties()}, monitor=monitor)[0] is valid
+
+
+@pytest.mark.parametrize(("exit_s", "valid"), [(1.5, Valid.NO), (2.5, None), (4, Valid.NO)])
+def test_a_change_of_members_exempts_only_the_exit_of_the_removed_member(exit_s, valid):
+    replace = structs.replace(fault("member-replace", "n2"), mechanisms=frozenset(["members", "kill"]))
+    events = [MemberChanged(node="n2", role="removed", time_ns=2 * S), NodeStarted(node="n2", time_ns=3 * S)]
+    assert judged(replace, ended=[("n2", exit_s)], seen={"events": events})[0] is valid
+    assert judged(replace, seen={"events": events, **lacking("n2")})[0] is Valid.NO
+
+
+def test_a_failure_that_a_declaration_allows_is_named():
+    facts = RunFacts(began_ns=0, exits=[exited("n2", 4)], faults=[fault("wal-truncate", "n2")], running=["n1", "n3"])
+    (left_out,) = check_recovery(make_recording(facts, {"nodes": dict.fromkeys(NODES, ("", None))}))
+    assert left_out.why == "n2 ended by itself at 4.0 s and did not come back, which is allowed after wal-truncate"
 
 
 def test_a_majority_that_runs_and_does_not_serve_is_invalid():
@@ -128,29 +182,20 @@ def test_a_majority_that_runs_and_does_not_serve_is_invalid():
 
 @pytest.mark.parametrize(("most_voters", "is_blamed"), [(None, True), (3, False)])
 def test_three_of_five_nodes_need_not_serve_if_the_other_two_may_be_the_voters(most_voters, is_blamed):
-    facts = RunFacts(began_ns=0, ended_ns=9 * S, health_after=False, final_reads=UNREAD, running=list(NODES))
+    check = make_check(unmet=dict.fromkeys(NODES, (Duty.SERVE,)), write_error="no leader")
+    check = structs.replace(check, absent=["n4", "n5"])
+    facts = RunFacts(began_ns=0, ended_ns=9 * S, final_check=check, final_reads=UNREAD, running=list(NODES))
     plan = {"nodes": dict.fromkeys([*NODES, "n4", "n5"], ("", None)), "most_voters": most_voters}
-    assert [result.valid for result in check_recovery(make_recording(facts, plan))] == [Valid.NO] * is_blamed
+    (answer,) = check_recovery(make_recording(facts, plan))
+    assert (isinstance(answer, Result) and answer.valid is Valid.NO) == is_blamed
 
 
-@pytest.mark.parametrize(
-    ("counts", "spent", "is_blamed"),
-    [({"hits": 7, "removed": True}, [], True), ({"hits": 7}, ["r1"], True), ({"hits": 7}, [], False)],
-    ids=["lifted", "spent", "added later"],
-)
-def test_a_silence_is_the_systems_once_the_rules_are_lifted(counts, spent, is_blamed):
-    facts = RunFacts(
-        began_ns=0, ended_ns=9 * S, health_after=False, final_reads=UNREAD, running=list(NODES), lifted_rules=["r1"]
+@pytest.mark.parametrize(("exit_code", "hits", "valid"), [(-9, 1, Valid.UNKNOWN), (-9, 0, Valid.NO), (2, 1, Valid.NO)])
+def test_a_python_rule_that_acts_may_have_killed_a_node_by_itself(exit_code, hits, valid):
+    monitor = {"rules": {"mine": {"packets": 9, "hits": hits, "scripted": True}}}
+    assert (
+        judged(seen={"exits": [exited("n2", 1, exit_code=exit_code)]}, monitor=monitor, scripts=["mine.py"])[0] is valid
     )
-    plan = {"config": {"rules": ["n1->n2 drop"]}, "nodes": dict.fromkeys(NODES, ("", None))}
-    monitor = {"finished": True, "rules": {"r1": counts}, "rules_spent": spent}
-    results = check_recovery(make_recording(facts, plan, counters=make_counters(monitor)))
-    assert [result.valid for result in results] == [Valid.NO] * is_blamed
-
-
-@pytest.mark.parametrize(("exit_code", "valid"), [(-9, Valid.UNKNOWN), (2, Valid.NO)])
-def test_a_python_rule_may_have_killed_a_node_by_itself(exit_code, valid):
-    assert judged(seen={"exits": [exited("n2", 1, exit_code=exit_code)]}, scripts=["mine.py"])[0] is valid
 
 
 @pytest.mark.parametrize("counter", ["queue_user_dropped", "queue_kernel_dropped", "queue_id_gaps", "gap_dropped"])
@@ -171,16 +216,17 @@ def test_a_silence_is_unknown_if_the_monitor_was_starved_during_the_wait(starved
     assert judged(served=False, monitor=monitor)[0] is valid
 
 
-def test_a_silence_that_something_explains_accuses_nobody():
+def test_a_silence_that_something_may_explain_is_unknown_and_never_passes():
+    assert judged(fault("halves", error="it could not be healed"), served=False)[0] is Valid.UNKNOWN
+    assert judged(fault("upgrade", "n2", "n3"), served=False)[0] is Valid.UNKNOWN
+    assert judged(served=False, copied=("forge", 3))[0] is Valid.UNKNOWN
+    assert judged(fault("upgrade", "n2"), served=False)[0] is Valid.NO, "the others are a majority"
+    assert judged(served=False, rules=["n1->n2 drop"], scripts=["watch.py"])[0] is Valid.NO, "they were lifted"
+
+
+def test_nothing_is_required_of_a_minority_or_of_a_run_that_did_not_end():
     assert judged(served=False, running=["n1"]) == (None, "")
-    assert judged(fault("halves", error="it could not be healed"), served=False) == (None, "")
-    assert judged(fault("upgrade", "n2"), served=False) == (None, "")
-    window = {"name": "r1", "rule": "* drop", "start_ns": 1, "stop_ns": None, "hits": 7, "links": []}
-    assert judged(served=False, monitor={"finished": True, "rule_windows": [window]}) == (None, "")
-    assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop"]) == (None, "")
-    assert judged(served=False, monitor={"finished": True, "copies_lost": 9}) == (None, "")
-    assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop @0s..2s"])[0] is Valid.NO
-    assert check_recovery(make_recording(RunFacts(), {"nodes": {"n1": ("", None)}})) == [], "an older run"
+    assert check_recovery(make_recording(RunFacts(), {"nodes": {"n1": ("", None)}})) == []
 
 
 @pytest.mark.parametrize("exit_code", [0, 2, -9, -15])
@@ -191,19 +237,19 @@ def test_a_later_start_undoes_no_exit(exit_code):
     assert sentence.startswith("invalid: n2 ended by itself at 2.0 s. ")
 
 
-def test_a_member_that_a_users_own_tool_has_removed_may_exit_or_refuse_clients():
+def test_a_member_that_a_users_own_tool_has_removed_may_be_the_one_that_fails():
     def judge_exit(at_s, exit_code, events=()):
         return judged(seen={"exits": [exited("n2", at_s, exit_code=exit_code)], "removed_ns": 3 * S, "events": events})
 
-    assert judge_exit(4, 0) == (None, "")
+    assert judge_exit(4, 0)[0] is Valid.UNKNOWN
     assert judge_exit(2, 0)[0] is judge_exit(4, 2)[0] is Valid.NO
     assert judge_exit(4, 0, [MemberChanged(node="n3", role="removed", time_ns=3 * S)])[0] is Valid.NO
-    assert judged(seen={"not_serving": {"n2": 60}, "removed_ns": 3 * S}) == (None, "")
+    assert judged(seen={**lacking("n2"), "removed_ns": 3 * S})[0] is Valid.UNKNOWN
 
 
 def test_the_kills_and_stops_of_a_test_count_against_what_the_system_survives():
     restart = [NodeStopped(node="n2", time_ns=S), NodeStarted(node="n2", time_ns=2 * S)]
-    seen = {"events": restart, "not_serving": {"n2": 60}}
+    seen = {"events": restart, **lacking("n2")}
     assert judged(seen=seen, survives=[]) == (None, "")
     assert judged(seen=seen, survives=[CRASH])[0] is Valid.NO
     assert judged(seen={**seen, "events": [*restart, NodeKilled(node="n3", time_ns=S)]}, survives=[CRASH])[0] is None
@@ -236,8 +282,11 @@ def test_a_hang_in_a_stop_counts_with_a_quorum_and_the_full_grace_period():
     assert judge_hang(events=[NodeStopped(node="n1", time_ns=19 * S)]) == (None, "")
     assert judge_hang(events=[NodePaused(node="n3", time_ns=30 * S)]) == (None, "")
     assert judge_hang(events=[MemberChanged(node="n2", role="removed", time_ns=S)]) == (None, "")
-    assert judge_hang(fault("slow-disk", "n2", at_s=25, until_s=60)) == (None, "")
-    assert judge_hang(fault("halves", at_s=1, until_s=15)) == (None, ""), "TCP may still back off"
+    cuts = tuple(CutPeriod(15 * S, 60 * S, frozenset(["n2", peer])) for peer in ("n1", "n3"))
+    with patch.object(Recording, "faults", [structs.replace(fault("halves", at_s=15, until_s=60), cuts=cuts)]):
+        assert judge_hang() == (None, "")
+    assert judge_hang(fault("slow-disk", "n2", at_s=25, until_s=60))[0] is Valid.UNKNOWN
+    assert judge_hang(fault("halves", at_s=1, until_s=15))[0] is Valid.UNKNOWN, "TCP may still back off"
     assert judge_hang(monitor={"finished": True, "load": {"starved_ns": [[20 * S, 50 * S]]}})[0] is Valid.UNKNOWN
 
 
@@ -291,25 +340,55 @@ def test_a_node_that_restarts_a_moment_before_the_others_may_not_give_up():
     assert judged(seen={"exits": [row], "events": events})[0] is Valid.NO
 
 
-def test_a_voter_that_runs_must_serve():
-    seen = {"not_serving": {"n2": 60.2}}
+@pytest.mark.parametrize(
+    ("duty", "failure"),
+    [
+        (Duty.SERVE, "did not serve within 60 s"),
+        (Duty.HOLD_WRITE, "did not show within 60 s that it has a write that the cluster had committed"),
+        (Duty.READ, "did not answer a read of the last write within 60 s: status 500"),
+    ],
+)
+def test_a_voter_that_runs_must_work(duty, failure):
+    seen = lacking("n2", duty)
     valid, sentence = judged(fault("kill-n2", "n2"), seen=seen)
     assert valid is Valid.NO
-    assert "n2 ran after the last heal, and did not serve within 60 s" in sentence
+    assert f"n2 ran after the last heal, and {failure}" in sentence
 
-    assert judged(fault("wal-truncate", "n2"), seen=seen) == (None, "")
-    assert judged(fault("halves", error="it could not be healed"), seen=seen) == (None, "")
-    assert judged(seen=seen, rules=["n1->n2 drop"]) == judged(seen=seen, allow_crash=True) == (None, "")
+    assert judged(fault("wal-truncate", "n2"), seen=seen) == judged(seen=seen, allow_crash=True) == (None, "")
+    assert judged(fault("wal-truncate", "n1"), seen=seen)[0] is Valid.NO
+    assert judged(fault("halves", error="it could not be healed"), seen=seen)[0] is Valid.UNKNOWN
     assert judged(fault("clock-jump", "n2"), seen=seen)[0] is Valid.UNKNOWN
     starved = {"finished": True, "load": {"starved_ns": [[10 * S, 50 * S]]}}
     assert judged(seen=seen, monitor=starved)[0] is Valid.UNKNOWN
 
 
-def test_the_final_reads_decide_if_nodes_are_ready_only_together():
-    reads = FinalReads(5, 0, 0, {"n1": 5, "n2": 0, "n3": 5}, "refused")
-    valid, sentence = judged(served=False, seen={"not_serving": dict.fromkeys(NODES, 60), "final_reads": reads})
+def test_an_acknowledgement_that_the_recording_may_lack_accuses_no_node():
+    assert judged(seen=lacking("n2", Duty.HOLD_WRITE, was_recorder_late=True))[0] is Valid.UNKNOWN
+    gap = {"finished": True, "copies_lost": 9}
+    assert judged(seen=lacking("n2", Duty.HOLD_WRITE), monitor=gap)[0] is Valid.UNKNOWN
+    assert judged(seen=lacking("n2", Duty.READ), monitor=gap)[0] is Valid.NO
+
+
+def test_a_cluster_that_serves_must_commit_a_write():
+    valid, sentence = judged(seen={"check": {"write_error": "database space exceeded"}})
     assert valid is Valid.NO
-    assert [node for node in NODES if node in sentence] == ["n2"]
+    assert "n1, n2, n3 ran at the end, a majority, and committed no write within 60 s: database space" in sentence
+
+
+@pytest.mark.parametrize(("reads_of_n2", "blamed"), [(0, ["n2"]), (5, list(NODES))])
+def test_the_reads_decide_if_nodes_are_ready_only_together(reads_of_n2, blamed):
+    reads = FinalReads(5, 0, 0, {"n1": 5, "n2": reads_of_n2, "n3": 5}, "refused")
+    valid, sentence = judged(served=False, seen={"check": {"write_error": ""}, "final_reads": reads})
+    assert valid is Valid.NO
+    assert [node for node in NODES if node in sentence] == blamed
+
+
+def test_a_voter_that_did_not_serve_in_a_run_of_format_3_has_failed():
+    stored = {"running": list(NODES), "not_serving": {"n2": 8.6}, "health_after": True, "liberties": {}}
+    facts = RunFacts(**make_results(stored).list_facts())
+    plan = {"config": {"scripts": ["watch.py"]}, "nodes": dict.fromkeys(NODES, ("", None))}
+    (result,) = check_recovery(make_recording(facts, plan))
+    assert result.sentence.startswith("invalid: n2 ran at the end, and did not serve within 9 s")
 
 
 def test_the_facts_of_an_earlier_release_have_their_exits():

@@ -2,8 +2,16 @@
 
 import time
 
-from raftmon.driver.run import final_reads, run, runner
-from raftmon.driver.run.cluster import acts, disk_space, file_watch, health, joining, lifecycle
+from raftmon.driver.run import final_check, final_reads, run, runner
+from raftmon.driver.run.cluster import (
+    acknowledgements,
+    acts,
+    disk_space,
+    file_watch,
+    health,
+    joining,
+    lifecycle,
+)
 from raftmon.setup.util import waiting
 
 KERNEL_POLL_S = 0.001  # a loop that polls this often waits for a real process
@@ -20,7 +28,8 @@ class VirtualTime:
     def __init__(self, monkeypatch):
         self.elapsed_s = 0.0
         self._start_s = int(time.monotonic())
-        for module in (disk_space, file_watch, acts, final_reads, health, joining, lifecycle, run, runner, waiting):
+        of_cluster = (acknowledgements, acts, disk_space, file_watch, health, joining, lifecycle)
+        for module in (*of_cluster, final_check, final_reads, run, runner, waiting):
             monkeypatch.setattr(module, "time", self)
 
     def monotonic(self):

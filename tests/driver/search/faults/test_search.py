@@ -238,7 +238,7 @@ def late_clients(monkeypatch, tmp_path: Path) -> MagicMock:
     for name in ("new_violations", "open_messages", "mark"):
         monkeypatch.setattr(executor, name, MagicMock())
 
-    run = MagicMock(folder=RunFolder(tmp_path), facts=MagicMock(health_after=True, not_serving={}))
+    run = MagicMock(folder=RunFolder(tmp_path), check_voters=lambda: MagicMock(has_passed=True))
     run.create_trial().connect.side_effect = RaftmonError("client host c1 was not connected within 25 s")
     cluster = run.cluster
     cluster.lives.list_exits.return_value = []
