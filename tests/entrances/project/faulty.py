@@ -20,6 +20,7 @@ import server
 ADDRESS, PEERS, FLAG = sys.argv[1:]
 IS_THIRD = ADDRESS.split(".")[2] == "3"
 IS_RESTART = server.JOURNAL.exists()
+IS_RAFT_DEAD = IS_RESTART and FLAG == "loses-raft-at-restart"  # it still redirects its clients
 IS_LOADED = threading.Event()
 LOAD_COMMANDS = 10  # of the clients, after which a bug under load strikes
 SLOW_SYNC_S = 0.25
@@ -35,13 +36,27 @@ def hang():
     threading.Event().wait()
 
 
+def require_raft_thread():
+    if IS_RAFT_DEAD:
+        raise ConnectionAbortedError("the Raft thread has ended")
+
+
 class FaultyRaft(server.Raft):
     def __init__(self, address, peers):
         self.commands = 0
         self.swapped_indexes = set()
         super().__init__(address, peers)
 
+    def start_election(self):
+        if not IS_RAFT_DEAD:
+            super().start_election()
+
+    def append_entries(self, request):
+        require_raft_thread()
+        return super().append_entries(request)
+
     def request_vote(self, request):
+        require_raft_thread()
         if (request["lastLogTerm"], request["lastLogIndex"]) < (self.log[-1]["term"], self.last_index):
             self.observe_term(request["term"])
             return {"term": self.term, "voteGranted": False}
@@ -84,6 +99,8 @@ class FaultyRaft(server.Raft):
             os._exit(0)
         if FLAG == "is-killed":  # as by the kernel, if a server leaks memory
             os.kill(os.getpid(), signal.SIGKILL)
+        if FLAG == "freezes":
+            os.kill(os.getpid(), signal.SIGSTOP)
         if FLAG == "deadlocks":  # it holds the node's lock
             hang()
 
@@ -92,6 +109,8 @@ class FaultyRaft(server.Raft):
             return self.execute_cas(command)
         is_read = "value" not in command
         is_struck = IS_LOADED.is_set() and not command["key"].startswith("raftmon")
+        if is_read and FLAG == "fails-reads-after-restart" and IS_RESTART:
+            return 500, {"error": "no read index"}
         if is_read and FLAG in ("reads-locally", "declares-local-reads"):
             return (200, {"value": self.store[command["key"]]}) if command["key"] in self.store else (404, {})
         if not is_read and FLAG == "drops-writes" and is_struck and self.role == "leader":
@@ -115,6 +134,9 @@ def handle_sigterm(*_):
     if FLAG == "aborts-at-stop":
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
         os.abort()
+    if FLAG == "trips-sanitizer-at-stop":
+        print("==1==ERROR: AddressSanitizer: double-free\n    #0 0x4c1f in free\n==1==ABORTING", flush=True)
+        os._exit(1)
     if FLAG == "hangs-at-stop":
         hang()
     print("SIGTERM received", flush=True)

@@ -1,6 +1,7 @@
 """Tests as users write them: without ``thorough``, and with no assertion that knows the bug."""
 
 import contextlib
+import time
 
 import pytest
 
@@ -28,6 +29,16 @@ def test_kill(cluster):
     cluster.client("leader").write("x", 1)
     with cluster.kill("leader"):
         assert eventually(lambda: cluster.client("leader").read("x"), "a read") == 1
+
+
+def test_leader_stays_dead(cluster, clients):
+    with clients.working(rate=30, at_least=10):
+        cluster.kill("leader")
+
+
+def test_new_member(cluster, clients):
+    with clients.working(rate=30), cluster.fault("member-replace"):
+        time.sleep(4)
 
 
 def test_failover(cluster, clients):
