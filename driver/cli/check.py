@@ -47,6 +47,7 @@ from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
 from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.notices import notify_once
+from raftmon.setup.util.private_files import creating_private_files
 from raftmon.setup.util.user_text import read_user_text
 
 with deferred_imports():
@@ -311,7 +312,8 @@ def _report(
     if arguments.html is not None:
         refuse_source(arguments.html, history.meta.source)
         shown = results if arguments.private_data else _leave_out_quotes(recording, results)
-        write_page(history, shown, arguments.html, is_private=hides_values and not arguments.private_data)
+        with creating_private_files(arguments.private_data):
+            write_page(history, shown, arguments.html, is_private=hides_values and not arguments.private_data)
 
     if not arguments.json:
         names_checkers = bool(arguments.verbose or arguments.checker or arguments.level or arguments.per_key)

@@ -18,6 +18,7 @@ from raftmon.driver.histories.readers.formats import FORMATS, Reading, read_hist
 from raftmon.driver.histories.writers import WRITERS, choose_format, dump_history, keys_in_values
 from raftmon.driver.storage.output_kinds import refuse_different, refuse_source
 from raftmon.setup.util.atomic_write import written_whole
+from raftmon.setup.util.private_files import creating_private_files
 
 
 @command(__doc__)
@@ -36,7 +37,7 @@ def main(arguments: argparse.Namespace) -> int:
     with spooled_input(arguments.source) as path, progress(f"reading {name_of_input(arguments.source)}", reading.share):
         history = read_history(path, arguments.format, reading, read=arguments.read)
     refuse_source(arguments.target, history.meta.source)
-    with written_whole(arguments.target) as draft:
+    with creating_private_files(), written_whole(arguments.target) as draft:
         dump_history(history, draft, written)
         refuse_different(arguments.target, draft)
     for lost in _describe_losses(history, written):

@@ -22,6 +22,7 @@ from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.monitor.raft.checks import describe_coverage, list_never_at_stake
 from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.private_files import creating_private_files
 
 
 @command(__doc__)
@@ -67,6 +68,7 @@ def main(arguments: argparse.Namespace) -> int:
     with (
         spooled_input(arguments.file) as path,
         progress(f"decoding {name_of_input(arguments.file)}", notes.share, in_log=True),
+        creating_private_files(),
     ):
         beside = Recording.open(path.parent)  # the packets may be those of a run
         names = beside.names | parse_node_names(arguments.node)

@@ -26,6 +26,7 @@ from raftmon.driver.storage.run_folder import find_run
 from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import write_whole
+from raftmon.setup.util.private_files import creating_private_files
 from raftmon.setup.util.shell_commands import format_command
 
 _RUN_FORMATS = {
@@ -70,10 +71,11 @@ def main(arguments: argparse.Namespace) -> int:
         tshark = format_command("tshark", "-X", f"lua_script:{arguments.lua}")
         advice = f"put it into Wireshark's plugin folder, or run `{tshark}`"
         print(f"{arguments.lua}: {advice}")
-    if arguments.pcapng is not None:
-        _export_pcapng(arguments)
-    if set(requested) - {"lua", "pcapng"}:
-        _export_run(arguments)
+    with creating_private_files(arguments.private_data):
+        if arguments.pcapng is not None:
+            _export_pcapng(arguments)
+        if set(requested) - {"lua", "pcapng"}:
+            _export_run(arguments)
     return 0
 
 

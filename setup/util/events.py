@@ -214,14 +214,13 @@ class NodeStopped(NodeHalted):
 
 @_event("node died", "error")
 class NodeDied(NodeEvent):
-    """A node has ended by itself. ``tail`` is the end of its output, and ``last_word`` the line that explains it.
+    """A node has ended by itself. ``last_word`` is the line of its output that explains it.
 
     ``log`` is the path of that output, below the run's folder ``nodes``. A node that ``was_removed`` from the members
     has exited without a crash.
     """
 
     exit_code: int | None = None
-    tail: str = ""
     last_word: str = ""
     log: str = ""
     was_removed: bool = False

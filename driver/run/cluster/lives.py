@@ -310,7 +310,6 @@ class NodeLives:
         event = NodeDied(
             node=death.node,
             exit_code=death.exit_code,
-            tail=self._processes[death.node].tail(),
             last_word=death.last_word,
             log=_name_log(death.log),
             was_removed=was_removed,

@@ -264,6 +264,9 @@ class DamagedFile(OnNodes):
         end = written_bytes(files[-1]) if files else 0
         if not end:
             raise Unavailable(f"{node} has written {missing}")
+        path = files[-1].resolve()
+        if not path.is_relative_to(target.folder.path.resolve()):
+            raise Unavailable(f"{node} keeps its {self._noun} in {path}, and raftmon damages no file outside the run")
         return files[-1], end
 
     def receipt(self, target: Target) -> Receipt:

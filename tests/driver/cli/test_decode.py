@@ -1,6 +1,7 @@
 """`raftmon decode` overwrites nothing but its own record of the same capture."""
 
 import json
+import os
 import shutil
 import sqlite3
 from pathlib import Path
@@ -23,6 +24,13 @@ def test_each_capture_of_a_folder_has_a_record_of_its_own(capture, tmp_path):
     other = Path(shutil.copy(HEAD, tmp_path / "two.pcap.gz"))
     assert main(["decode", str(capture)]) == main(["decode", str(other)]) == 0
     assert sorted(path.name for path in tmp_path.glob("*.sqlite")) == ["one.messages.sqlite", "two.messages.sqlite"]
+
+
+def test_only_its_owner_can_read_the_record(capture, tmp_path):
+    usual = os.umask(0o022)
+    assert main(["decode", str(capture)]) == 0
+    assert os.umask(usual) == 0o022
+    assert (tmp_path / "one.messages.sqlite").stat().st_mode & 0o777 == 0o600
 
 
 def test_decoding_again_renews_the_record(capture, tmp_path, capsys):

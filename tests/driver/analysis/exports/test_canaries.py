@@ -154,6 +154,7 @@ def test_nothing_of_a_program_is_shared_but_its_name_its_history_and_its_reports
     main(["explain", str(run), f"--html={tmp_path / 'whole.html'}", "--private-data"])
     assert list_canaries(tmp_path / "whole.zip") >= {"login", "shell", "output", "argument"}
     assert "argument" in list_canaries(tmp_path / "whole.html")
+    assert {path.stat().st_mode & 0o777 for path in tmp_path.glob("whole.*")} == {0o600}
 
 
 @pytest.mark.servers

@@ -1,6 +1,7 @@
 """A cluster starts its parts in order, says why it is not ready, and leaves nothing behind."""
 
 import math
+import os
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -80,10 +81,38 @@ def test_a_relative_data_folder_is_in_the_folder_of_its_node(simulation):
     assert cluster.log_folder("n2") == cluster.folder.path / "nodes/n2/data"
 
 
-def test_an_absolute_data_folder_stays_where_it_is(simulation, tmp_path):
-    simulation.system.command = lambda node, *_: NodeCommand(SLEEP, tmp_path / node.name)
+def test_an_absolute_data_folder_stays_where_it_is(simulation):
+    simulation.system.command = lambda _node, _topology, folder: NodeCommand(SLEEP, folder / "db")
+    cluster = simulation.start()
 
-    assert simulation.start().log_folder("n2") == tmp_path / "n2"
+    assert cluster.log_folder("n2") == cluster.folder.path / "nodes/n2/db"
+
+
+@pytest.mark.parametrize("way", ["absolute", "upward", "link", "below a link", "the run"])
+def test_a_data_folder_outside_the_nodes_own_is_refused_before_any_start(simulation, tmp_path_factory, way):
+    mine = tmp_path_factory.mktemp("mine")
+
+    def command(_node, _topology, folder):
+        (folder / "link").symlink_to(mine)
+        paths = {"absolute": mine, "upward": os.path.relpath(mine, folder), "link": "link", "below a link": "link/new"}
+        return NodeCommand(SLEEP, paths.get(way, "../.."))
+
+    simulation.system.command = command
+    with pytest.raises(InputError, match=r"keeps the data of n1 in .* keep them below the folder"):
+        simulation.start()
+
+
+def test_a_member_whose_data_became_a_link_is_not_erased(simulation, tmp_path_factory):
+    mine = tmp_path_factory.mktemp("mine")
+    (mine / "notes.txt").write_text("mine")
+    cluster = simulation.start()
+    data = cluster.log_folder("n2")
+    data.rename(data.with_name("moved"))
+    data.symlink_to(mine)
+
+    with pytest.raises(InputError, match="keeps the data of n2"):
+        cluster.start_fresh("n2", ["n1", "n2", "n3"])
+    assert (mine / "notes.txt").read_text() == "mine"
 
 
 def test_the_start_waits_for_the_slowest_node(simulation):

@@ -38,6 +38,18 @@ def test_truncate_cuts_the_tail_of_what_was_written_and_starts_the_node(tmp_path
     assert "the last 100 bytes of 0.wal cut off; it came up on that" in effect.sentence
 
 
+@pytest.mark.parametrize("name", ["wal-truncate", "wal-flip", "bit-flip"])
+def test_a_log_outside_the_run_is_not_damaged(tmp_path_factory, name: str):
+    target = FakeTarget()
+    target.with_system(tmp_path_factory.mktemp("run"))
+    mine = log_of(target, "n2").rename(tmp_path_factory.mktemp("mine") / "notes.txt")
+    log_of(target, "n2").symlink_to(mine)
+    before = mine.read_bytes()
+    with pytest.raises(Unavailable, match=r"damages no file outside the run|has written no file"):
+        make_fault(name, {"node": "n2"}, NODES).start(target, Random(1))
+    assert mine.read_bytes() == before
+
+
 def test_flip_inverts_one_bit_of_the_tail(tmp_path: Path):
     target = FakeTarget()
     target.with_system(tmp_path)
