@@ -24,6 +24,7 @@ from raftmon.driver.storage.private_data import is_private
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import find_run
 from raftmon.driver.storage.shared_copy import open_shared
+from raftmon.driver.wrapping import print_wrapped
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.private_files import creating_private_files
@@ -90,7 +91,7 @@ def _export_run(arguments: argparse.Namespace) -> None:
         use = "its report.html has the verdict" if lost_history else "raftmon check reads it anywhere"
         print(f"{count} files, {size / 1e6:,.1f} MB, written to {arguments.zip}: {use}")
     if shared.omission:
-        print(f"{shared.omission}; {_ADVICE}")
+        print_wrapped(f"{shared.omission}; {_ADVICE}")
 
 
 def _export_rows(rows: RunRows, arguments: argparse.Namespace) -> None:

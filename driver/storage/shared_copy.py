@@ -19,7 +19,6 @@ from typing import Any, NamedTuple
 import msgspec
 import orjson
 
-from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage import shared_fields
 from raftmon.driver.storage.applications import APPLICATIONS
 from raftmon.driver.storage.config import update_config
@@ -144,7 +143,7 @@ def _describe_omission(recording: Recording, own_keys: Collection[str] | None) -
         parts.insert(0, "the program's arguments, variables, output and traffic")
     if has_user_backup(recording):
         subject = "your backup"
-    return f"left out to keep {subject} private: {enumerated(parts)}"
+    return f"left out to keep {subject} private: {', '.join(parts[:-1])}, and {parts[-1]}"
 
 
 def _names_other_keys(folder: RunFolder, own_keys: Collection[str]) -> bool:

@@ -18,6 +18,7 @@ from raftmon.driver.testing.options import DEFAULT_NODES, INVOCATION
 from raftmon.driver.testing.script_output import keyword_of, script_of
 from raftmon.driver.testing.start import choose_adapter
 from raftmon.setup.process.limits import START_S
+from raftmon.setup.util.secret_variables import hide_value
 from raftmon.setup.util.shell_commands import find_option_values
 
 _PLUGIN_PREFIX = "--raftmon-"
@@ -69,6 +70,7 @@ def format_options(config: pytest.Config, cluster: Mapping[str, Any]) -> list[st
     values = {name: config.getoption(_PLUGIN_PREFIX + name) for name in _DEFAULTS}
     values["start-timeout"] = plain_number(duration_s(values["start-timeout"], "--start-timeout"))
     values["server-flag"], values["system-option"] = _record_system(values, cluster)
+    values["rule-option"] = hide_value(values["rule-option"])
     if INVOCATION in config.stash:
         if config.getoption("has_default_timeout"):
             del values["test-timeout"]
