@@ -39,6 +39,7 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.field_overrides import BESIDE
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
 from raftmon.driver.storage.output_kinds import PAGE, refuse_source
+from raftmon.driver.storage.quotes import LEFT_OUT
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results_writer import format_results
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
@@ -61,7 +62,6 @@ with deferred_imports():
     from raftmon.driver.run.finish import conclude_later
     from raftmon.driver.storage.node_data import tidy
     from raftmon.driver.storage.private_data import has_private_history, is_private
-    from raftmon.driver.storage.quotes import LEFT_OUT
     from raftmon.driver.storage.system_title import format_system_title
     from raftmon.setup.util.shell_commands import format_command
 

@@ -18,6 +18,7 @@ OTHER_VARIABLES = {"finding", "blame"}
 MAY_SEARCH = {
     "driver/storage/older_runs/": "upgrades the wording of earlier releases",
     "driver/releases/atlas.py": "removes local paths from any text before it is published",
+    "driver/storage/quotes.py": "removes private quotes from any text before it is shared",
     "driver/trials/tables.py": "replaces the characters that XML forbids",
 }
 ORDINARY_WORDS = {"status", "script", "paused", "resumed", "flushed", "interrupted"}
