@@ -31,15 +31,25 @@ class _RedactedError(Exception):
 class Definite(_RedactedError):
     """The operation certainly did not happen. The message is the reason (``fail`` in the history).
 
-    Set ``is_conflict`` if the server refused because of its data, as for a compare-and-set that found another value,
-    and did not say what it had ``seen``. Such a refusal is an answer, and so no part of an outage.
+    Set ``is_mismatch`` if a compare-and-set found another value, and the server did not say what it had ``seen``. The
+    checkers then require that the value did differ. Set ``is_conflict`` for any other refusal because of the data, such
+    as a changed version. Both are answers, and so no part of an outage.
     """
 
-    def __init__(self, message: str, *, seen: Any = None, has_seen: bool = False, is_conflict: bool = False) -> None:
+    def __init__(
+        self,
+        message: str,
+        *,
+        seen: Any = None,
+        has_seen: bool = False,
+        is_mismatch: bool = False,
+        is_conflict: bool = False,
+    ) -> None:
         super().__init__(message)
         self.seen = seen
         self.has_seen = has_seen
-        self.is_conflict = is_conflict
+        self.is_mismatch = is_mismatch
+        self.is_conflict = is_conflict or is_mismatch
 
 
 class NoConnection(Definite):

@@ -53,7 +53,7 @@ class AntietcdClient(HttpClient):
         put = {"request_put": {"key": encoded_key, "value": _encode_base64(orjson.dumps(new))}}
         response = self.ask("POST", "/v3/kv/txn", {"compare": [comparison], "success": [put], "failure": []})
         if not response.get("succeeded"):
-            raise Definite(f"{key} was not {expected!r}", is_conflict=True)
+            raise Definite(f"{key} was not {expected!r}", is_mismatch=True)
 
 
 class AntietcdAdapter:

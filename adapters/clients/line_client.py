@@ -37,7 +37,7 @@ class LineClient(RequestClient):
         if response.get("mismatch"):
             seen = response.get("seen")
             raise Definite(
-                f"{key} was {seen!r}, not {expected!r}", seen=seen, has_seen="seen" in response, is_conflict=True
+                f"{key} was {seen!r}, not {expected!r}", seen=seen, has_seen="seen" in response, is_mismatch=True
             )
 
     def ask(self, request: dict[str, Any], *, read: bool = False) -> dict[str, Any]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import socket
 import time
 from abc import ABC, abstractmethod
@@ -66,9 +67,9 @@ class RequestClient(ABC):
         """Return the reply to a message that is not a response. Empty for no reply."""
         return b""
 
-    def _exchange(self, request: dict[str, Any], *, read: bool) -> dict[str, Any]:
+    def _exchange(self, request: dict[str, Any], *, read: bool, max_wait_s: float = math.inf) -> dict[str, Any]:
         """Send one request, and return its response. Raises Definite or Indefinite. A failed ``read`` is Definite."""
-        deadline = time.monotonic() + self._timeout_s
+        deadline = time.monotonic() + min(self._timeout_s, max_wait_s)
         if was_reset(self._socket):
             self.close()
         if self._socket is None:

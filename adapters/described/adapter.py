@@ -191,6 +191,7 @@ class DescribedAdapter:
         members = self._describe_members(topology or Topology((node,)))
         protocol = replace(
             self._protocol,
+            min_election_s=self.raft_traits.election_timeout_s[0],
             other_status=self._read_learned(OTHER_STATUS_FILE),
             outranked=tuple(self._read_learned(OUTRANKED_FILE).split()),
             unseen_status=self._read_learned(UNSEEN_STATUS_FILE),

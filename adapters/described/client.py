@@ -1,4 +1,4 @@
-"""The client of a described system. It asks another node only after a refusal, so nothing is executed twice."""
+"""The client of a described system. It sends each write once, to the node that a probe has found."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ import json
 import re
 import secrets
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -26,8 +27,7 @@ from raftmon.setup.util.waiting import attempt
 _SHOWN_CHARACTERS = 200
 _MAX_CLIENT_ID = 2**31 - 1
 _LONGEST_POLL_S = 0.8
-_PROMPT_REFUSAL_S = 1.0
-"""A later refusal may come from a deposed leader that has appended the write."""
+_PROBE_SHARE = 1 / 3  # of the remaining time, after which a node counts as not refusing
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,8 @@ class ClientProtocol:
     """The requests ``put``, ``get`` and ``cas``, and the patterns that classify their responses.
 
     ``other_status``, ``outranked`` and ``unseen_status`` are those of ``FileReport``. The first response that is
-    doubted for its status or for lacking a value is quoted in the ``doubt_file``.
+    doubted for its status or for lacking a value is quoted in the ``doubt_file``. ``min_election_s`` is the
+    shortest election timeout.
     """
 
     requests: Mapping[str, RequestTemplate]
@@ -43,6 +44,7 @@ class ClientProtocol:
     only_leader_answers: bool = False
     has_local_reads: bool = False
     answers_before_commit: bool = False
+    min_election_s: float = 0.0
     other_status: str = ""
     outranked: tuple[str, ...] = ()
     unseen_status: str = ""
@@ -94,7 +96,7 @@ class ClientProtocol:
         return not self.matches("failed", response)
 
     def is_refusal(self, response: ServerResponse) -> bool:
-        """Whether the node did nothing, because it is not the leader."""
+        """Whether the node says that it is not the leader."""
         return response.redirect is not None or self.matches("not_leader", response)
 
 
@@ -117,6 +119,7 @@ class DescribedClient:
         self._members = members
         self._timeout_s = timeout_s
         self._leader: Host | None = None
+        self._trusted_until_s: dict[Host, float] = {}
         self._stays_at_node = False
         self._confirms_writes = False
         self._reads_at_own_node = protocol.only_leader_answers and protocol.has_local_reads
@@ -234,6 +237,7 @@ class DescribedClient:
             self._note_doubt(operation, response, "mismatch must" if operation == "cas" else "failed must")
             return
         self._leader = None
+        self._trusted_until_s.clear()
         quoted = self._quote(operation, response)
         if self._protocol.is_success(response):
             raise Indefinite(self._report_status(operation, response))
@@ -246,10 +250,16 @@ class DescribedClient:
 
     def _request(self, operation: str, **data: str) -> ServerResponse:
         """Send an operation. ``data`` fills its placeholders."""
-        words = self._make_words(**data)
         if self._protocol.only_leader_answers:
-            return self._ask_leader(operation, words)
-        return self._ask_in_turn(operation, words)
+            return self._ask_leader(operation, self._make_words(**data))
+        if operation == "get" or data["key"] == PROBE_KEY:
+            return self._ask_in_turn(operation, self._make_words(**data))
+
+        deadline_s = time.monotonic() + self._timeout_s
+        node = self._node if self._stays_at_node else self._find_writer()
+        if (left_s := deadline_s - time.monotonic()) <= 0:
+            raise Definite("the search for the leader took all the time, nothing was sent")
+        return self._ask_once(operation, node, self._make_words(**data), left_s)
 
     def _send(self, operation: str, node: Host, words: Words, timeout_s: float) -> ServerResponse:
         self.served_by = node.name
@@ -257,7 +267,32 @@ class DescribedClient:
         return self._protocol.requests[operation].send({**self._members[node], **words}, timeout_s, self._channels)
 
     def _ask_in_turn(self, operation: str, words: Words) -> ServerResponse:
-        """Return the first response that is not a refusal. The client's own node is always asked first."""
+        """Return the first response that is not a refusal, to a request that may be repeated."""
+        _, response = self._try_nodes(partial(self._send, operation, words=words), operation)
+        assert response is not None
+        return response
+
+    def _find_writer(self) -> Host:
+        """Return the first node that does not refuse a write of the probe key. Raises Definite if all refuse.
+
+        A node that has just served a write needs no probe, because no other can have been elected since.
+        """
+        words = self._make_words(key=PROBE_KEY, value=mark_value(PROBE_KEY, PROBE_VALUE))
+
+        def probe(node: Host, timeout_s: float) -> ServerResponse | None:
+            if time.monotonic() < self._trusted_until_s.get(node, 0.0):
+                return None
+            try:
+                return self._send("put", node, words, timeout_s * _PROBE_SHARE)
+            except Indefinite:  # a leader that is slow or cut off gets the write too
+                return None
+
+        return self._try_nodes(probe, "put")[0]
+
+    def _try_nodes(
+        self, send: Callable[..., ServerResponse | None], operation: str
+    ) -> tuple[Host, ServerResponse | None]:
+        """Return the first node that does not refuse, and its response. The client's own node is always asked first."""
         deadline_s = time.monotonic() + self._timeout_s
         # Own node, last leader, then the others. Their random order keeps a paused node from blocking every client.
         # The node at which the last request failed comes last: a leader that is cut off would let each one time out.
@@ -269,20 +304,17 @@ class DescribedClient:
         while candidates and (sent_s := time.monotonic()) < deadline_s:
             node = candidates.pop(0)
             try:
-                response = self._send(operation, node, words, deadline_s - sent_s)
+                response = send(node, timeout_s=deadline_s - sent_s)
             except Definite:
                 if node == self._node:
                     raise
                 continue
-            if not self._protocol.is_refusal(response):
+            if response is None or not self._protocol.is_refusal(response):
                 self._leader = node
-                return response
+                return node, response
 
-            refusal = self._quote(operation, response)
-            refusals[response.text] = refusal
-            may_repeat = operation == "get" or words["key"] == PROBE_KEY
-            if not may_repeat and time.monotonic() - sent_s > _PROMPT_REFUSAL_S:
-                raise Indefinite(f"{refusal}, but so late that it may have appended the write")
+            refusals[response.text] = self._quote(operation, response)
+            self._trusted_until_s.pop(node, None)
             # If the refusal redirects to a node, ask that one next.
             hint = response.redirect
             candidates.sort(key=lambda other: hint not in (other.address, other.name))
@@ -299,11 +331,17 @@ class DescribedClient:
 
         known = self._node if self._stays_at_node else self._leader
         leader = known or find_writable_node(list(self._members), connect_directly)
+        return self._ask_once(operation, leader, words, self._timeout_s)
+
+    def _ask_once(self, operation: str, node: Host, words: Words, timeout_s: float) -> ServerResponse:
+        """Send a request that must not be repeated. A deposed leader may refuse a write that it has appended."""
         self._leader = None  # if this request fails, the next one searches again
-        response = self._send(operation, leader, words, self._timeout_s)
+        self._trusted_until_s.clear()
+        response = self._send(operation, node, words, timeout_s)
         if self._protocol.is_refusal(response):
             raise Indefinite(self._quote(operation, response))
-        self._leader = leader
+        self._leader = node
+        self._trusted_until_s[node] = time.monotonic() + self._protocol.min_election_s
         return response
 
 
@@ -317,7 +355,7 @@ class DescribedCasClient(DescribedClient):
         marked = mark_value(key, expected)
         response = self._request("cas", key=key, expected=marked, value=mark_value(key, new))
         if self._protocol.refuses_cas(response, marked):
-            raise Definite(self._quote("cas", response), is_conflict=True)
+            raise Definite(self._quote("cas", response), is_mismatch=True)
         self._require_success("cas", response)
         self._await_applied(key, new)
 

@@ -355,7 +355,7 @@ class Survey:
         if last.request in _READS and not self._log.list_values():
             advice = ["correct the template of get"]
             if not self._log.list_stored():
-                advice.append("if these responses say that the node is not the leader, and did nothing, set not_leader")
+                advice.append("if these responses say that the node is not the leader, set not_leader")
             return "get returns no value that put wrote, and its responses match no pattern", advice
         problem = f"the responses of {last.node} to {last.request.operation} do not say that it is not the leader"
         return problem, ask_leader

@@ -180,7 +180,17 @@ class DqliteClient:
             sql = "UPDATE kv SET value = ? WHERE key = ? AND value = ?"
             changed = self.execute(sql, (text, key, orjson.dumps(expected).decode()), deadline)
         if not changed:
-            raise Definite(f"{key} was not {expected!r}", is_conflict=True)
+            raise Definite(f"{key} was not {expected!r}", is_mismatch=self._confirm_lead(deadline), is_conflict=True)
+
+    def _confirm_lead(self, deadline: float) -> bool:
+        """Whether the node proves that it leads. A deposed leader also answers a statement that changes no row."""
+        if self._leader_reads:
+            return False
+        try:
+            self.fence(deadline)
+        except (Definite, Indefinite):
+            return False
+        return True
 
     def make_tables(self) -> None:
         """Create the table of keys, and the counter for linearizable reads, unless they exist."""

@@ -27,6 +27,7 @@ _OUTCOMES = (
     Row("1146", "", True, "there is no table yet"),
 )
 _DUPLICATE = 1062
+_SYNCED_UPDATES = 2  # a bit of wsrep_sync_wait
 _PUT = (
     f"INSERT INTO {_TABLE} VALUES (%s, %s, LAST_INSERT_ID(1)) "
     "ON DUPLICATE KEY UPDATE v = VALUES(v), n = LAST_INSERT_ID(n + 1)"
@@ -116,7 +117,8 @@ class GaleraClient:
                 return False
 
         if not self._run_with_cursor(work):
-            raise Definite(f"{key} was not {expected!r}", is_conflict=True)
+            is_current = bool(self._sync_wait & _SYNCED_UPDATES)  # or the node has compared its own, older value
+            raise Definite(f"{key} was not {expected!r}", is_mismatch=is_current, is_conflict=True)
 
     def read_many(self, keys: Sequence[str]) -> dict[str, Any]:
         """See ``Transactions``. A single ``SELECT`` sees one snapshot."""

@@ -67,7 +67,7 @@ class MaelstromClient:
         details = " ".join(str(reply[name]) for name in ("type", "code", "text") if name in reply)
         message = f"{self.served_by} answered {body['type']} with {details}"
         if is_read or reply.get("code") in _DEFINITE_CODES:
-            raise Definite(message, is_conflict=reply.get("code") in (_NO_KEY, _MISMATCH))
+            raise Definite(message, is_mismatch=body["type"] == "cas" and reply.get("code") in (_NO_KEY, _MISMATCH))
         raise Indefinite(message)
 
     def _list_candidates(self) -> list[Host]:

@@ -3,14 +3,19 @@
 It is replicated by Raft. A transaction that only reads is answered by the node alone, and may be stale. Therefore each
 read increments a counter in the same transaction, which makes it linearizable. ``reads=local`` uses plain reads.
 
-Each JSON-RPC request (RFC 7047) is sent once. The node's control socket is in its folder. Its path may be too long for
-a socket address, so it is opened through ``/proc/self/fd``.
+Each JSON-RPC request (RFC 7047) is sent once. But a node executes a transaction again if it has heard of no result for
+two election timers, although the first execution may be committed. So the client hangs up before that, which cancels
+the repetition, and the outcome is unknown.
+
+The node's control socket is in its folder. Its path may be too long for a socket address, so it is opened through
+``/proc/self/fd``.
 """
 
 from __future__ import annotations
 
 import contextlib
 import json
+import math
 import os
 import re
 import shlex
@@ -92,22 +97,26 @@ DATABASE = "raftmon"
 FENCE: dict[str, Any] = {"op": "mutate", "table": "fence", "where": [], "mutations": [["n", "+=", 1]]}
 """Makes a transaction change something, so that it goes through the log. Otherwise a node answers it by itself."""
 _DECODER = json.JSONDecoder()
+_WAITED_TIMERS = 1.9  # a node repeats a transaction after 2
 
 OUTCOMES = (
     Row("constraint violation", "", True, "RFC 7047, 4.1.3: the transaction was aborted"),
     Row("referential integrity violation", "", True, "RFC 7047, 4.1.3: the transaction was aborted"),
+    # No mismatch: an aborted transaction never reaches the log, so the node may have compared an older value.
     Row("timed out", "", True, "a wait of the transaction was not met: it was aborted", is_conflict=True),
     Row("unknown database", "", True, "the node has no such database yet"),
     Row("permission error", "", True, "refused"),
-    Row("not leader", "", False, "leadership was lost while it was under way"),
 )
 
 
 class OvsdbClient(RequestClient):
     """Client for reads, writes and cas on one node. It connects for the first request, and again after any failure."""
 
-    def __init__(self, address: tuple[str, int], timeout_s: float, *, local_reads: bool = False) -> None:
+    def __init__(
+        self, address: tuple[str, int], timeout_s: float, *, local_reads: bool = False, election_s: float = math.inf
+    ) -> None:
         super().__init__(address, timeout_s)
+        self._max_change_s = _WAITED_TIMERS * election_s
         self._local_reads = local_reads
 
     def read(self, key: str) -> Any:
@@ -162,7 +171,8 @@ class OvsdbClient(RequestClient):
 
     def transact(self, database: str, steps: list[dict[str, Any]], *, read: bool = False) -> list[dict[str, Any]]:
         """Return the results of a transaction's operations. Raises Definite or Indefinite if it failed."""
-        response = self._exchange({"method": "transact", "params": [database, *steps]}, read=read)
+        request = {"method": "transact", "params": [database, *steps]}
+        response = self._exchange(request, read=read, max_wait_s=math.inf if read else self._max_change_s)
         error = response.get("error")
         results = response.get("result") or []
         # Either one operation fails, or the request as a whole. An error is an object or a plain text.
@@ -320,7 +330,8 @@ class OvsdbAdapter:
 
     def connect(self, node: Host, timeout_s: float) -> Client:
         """See ``Adapter``. The client uses only this node."""
-        return OvsdbClient((node.address, CLIENT_PORT), timeout_s, local_reads=self._local_reads)
+        election_s = self.raft_traits.election_timeout_s[0]
+        return OvsdbClient((node.address, CLIENT_PORT), timeout_s, local_reads=self._local_reads, election_s=election_s)
 
     def compact(self, node: Host, timeout_s: float) -> str:
         """See ``Compact``. The node replaces its log by a snapshot (``ovsdb-server/compact``)."""

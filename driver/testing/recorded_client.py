@@ -77,7 +77,7 @@ class RecordedClient:
         except Definite as error:
             extra: dict[str, Any] = {"seen": error.seen} if error.has_seen else {"error": str(error)}
             if error.is_conflict and not error.has_seen:
-                extra["conflict"] = True
+                extra["mismatch" if error.is_mismatch else "conflict"] = True
             put("fail", value, extra)
             raise
         except BaseException as error:

@@ -20,7 +20,6 @@ from raftmon.driver.analysis.anomalies.evidence import (
 from raftmon.driver.analysis.anomalies.known_bugs import Precondition, looks_like, recognize, symptoms_of
 from raftmon.driver.analysis.anomalies.requests import LEASE_FUNCTIONS
 from raftmon.driver.analysis.anomalies.suspicions import (
-    blame_refusal_pattern,
     describe_aborted_transaction,
     describe_rule,
     describe_unknown_cause,
@@ -38,7 +37,6 @@ from raftmon.driver.storage.results import Explanation
 from raftmon.driver.storage.rule_faults import format_rule_count
 from raftmon.driver.storage.rule_owners import is_fault_rule
 from raftmon.monitor.stored_counters import Counters
-from raftmon.setup.util.file_names import has_suffix
 
 _MOST_PAIRS = 3
 _NO_SETTINGS = StoredSettings()
@@ -69,8 +67,6 @@ def explain(evidence: AnomalyEvidence, settings: Settings = _NO_SETTINGS) -> Exp
     symptoms = symptoms_of(evidence, settings)
     bugs = recognize(symptoms)
     cause = find_cause(evidence)
-    if "failed-but-committed" in evidence.anomalies and has_suffix(settings.system, ".toml"):
-        cause = blame_refusal_pattern(evidence) or cause
     # A server without that bug may abort a transaction without any harm.
     if evidence.aborted and any(Precondition.ABORTED_TRANSACTION in bug.after for bug in bugs):
         cause = describe_aborted_transaction(evidence, evidence.aborted)

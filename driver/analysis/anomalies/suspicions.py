@@ -389,20 +389,6 @@ def _blame_unfit_leader(evidence: AnomalyEvidence) -> str | None:
     return f"the entry may have been overwritten: a server broke the rule {rule} at {evidence.at(time_ns)}"
 
 
-def blame_refusal_pattern(evidence: AnomalyEvidence) -> str | None:
-    """Return a cause if a write is in the log, although the patterns of a TOML file took its response for a refusal."""
-    for witnessed in evidence.operations:
-        write = witnessed.operation
-        if write.failed and write.f in ("write", "cas") and witnessed.entries and write.error:
-            keys = "not_leader" if write.f == "write" else "not_leader, mismatch or missing"
-            return (
-                f"the file's {keys} says that {write.f} {write.value!r} did nothing, but it is entry "
-                f"{witnessed.entries[0].named()} ({write.error}). If a leader may respond like this after it has "
-                "appended a write, narrow the pattern, or set only_leader_answers = true"
-            )
-    return None
-
-
 def _blame_two_leaders(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if two nodes were leaders at once while the anomaly's operations ran."""
     if evidence.rule is not None or not evidence.operations:

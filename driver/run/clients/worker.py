@@ -178,7 +178,7 @@ class ClientSession:
             if error.has_seen:
                 seen = extra["seen"] = error.seen
             elif served:
-                extra["conflict"] = True
+                extra["mismatch" if error.is_mismatch else "conflict"] = True
         except Exception as error:
             is_expected = isinstance(error, Indefinite)
             outcome = Outcome.INFO

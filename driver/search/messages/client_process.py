@@ -18,6 +18,8 @@ from typing import Any
 import orjson
 
 from raftmon.adapters.base import Client, Definite, open_client
+from raftmon.adapters.capabilities import OneNode
+from raftmon.adapters.file_check import DescribedByFile
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.histories.operation import Outcome
@@ -38,19 +40,24 @@ def main() -> int:
     topology = Topology(tuple(nodes))
     connect = {node.name: partial(open_client, adapter, node, _PATIENCE_S, topology) for node in nodes}
 
+    # The client of a TOML file would first write a probe, which would take the place of the write in the schedule.
+    writes_directly = isinstance(adapter, DescribedByFile)
     for line in sys.stdin.buffer:
         request = orjson.loads(line)
-        threading.Thread(target=_execute, args=(output, connect[request["node"]], request), daemon=True).start()
+        arguments = (output, connect[request["node"]], request, writes_directly)
+        threading.Thread(target=_execute, args=arguments, daemon=True).start()
     return 0
 
 
-def _execute(output: int, connect: Callable[[], Client], request: Mapping[str, Any]) -> None:
+def _execute(output: int, connect: Callable[[], Client], request: Mapping[str, Any], writes_directly: bool) -> None:
     """Run one operation on a new connection, and write its outcome to the file descriptor ``output``."""
     value = request["value"]
     outcome = Outcome.OK
     try:
         with contextlib.closing(connect()) as client:
             if request["f"] == "write":
+                if writes_directly and isinstance(client, OneNode):
+                    client.stay_at_node()
                 client.write(request["key"], value)
             else:
                 value = client.read(request["key"])

@@ -136,12 +136,11 @@ def assert_read_rightly(store, protocol):
         leader.cas("k", 1, 3)
     assert leader.read("k") == 2
 
-    refusal = Indefinite if protocol.only_leader_answers else Definite
     with pytest.raises(Definite):
         deposed.read("k")
-    with pytest.raises(refusal):
+    with pytest.raises(Indefinite):
         deposed.write("k", 4)
-    with pytest.raises(refusal):
+    with pytest.raises(Indefinite):
         deposed.cas("k", 2, 5)
 
 

@@ -5,6 +5,7 @@ import http.server
 import json
 import socketserver
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from typing import NamedTuple
@@ -14,11 +15,13 @@ import grpc
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.clients.leader_search import PROBE_KEY
 from raftmon.adapters.registry import system
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.marked_values import mark_value
 
 ODD_KEY = 'a "b"/c?d&e={value} $(f)\n'
+PROBE = f"/{PROBE_KEY}"
 
 
 class Node(NamedTuple):
@@ -43,10 +46,15 @@ def serving(address, handler):
         server.shutdown()
 
 
+def list_paths(requests):
+    return [path for path, _ in requests]
+
+
 class Scripted(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         self.server.requests.append((self.path, self.rfile.read(int(self.headers["Content-Length"]))))
-        status, text = self.server.response
+        responses = self.server.responses  # the last one stays
+        status, text = responses.pop(0) if len(responses) > 1 else responses[0]
         self.send_response_only(status)
         self.send_header("Location", text)
         self.end_headers()
@@ -63,7 +71,7 @@ def answering(tmp_path):
             requests = []
             for node, response in zip(NODES, responses, strict=False):
                 server = stack.enter_context(serving((node.address, port), Scripted))
-                server.response = response
+                server.responses = response if isinstance(response, list) else [response]
                 server.requests = []
                 requests.append(server.requests)
                 port = server.server_address[1]
@@ -79,7 +87,7 @@ def test_a_key_stays_data_in_urls_and_json(answering):
     client, (requests,) = answering((200, '{"wrongLeader": false, "error": ""}'))
     client.write(ODD_KEY, 7)
 
-    ((path, body),) = requests
+    _probe, (path, body) = requests
     assert not set(path[1:]) & set("/?& ")
     assert unquote(path[1:]) == ODD_KEY
     assert json.loads(body) == {ODD_KEY: mark_value(ODD_KEY, 7)}
@@ -89,8 +97,36 @@ def test_a_key_stays_data_in_urls_and_json(answering):
 def test_a_refused_write_reaches_the_leader_once(answering, refusal):
     client, requests = answering(refusal, refusal, (200, ""))
     client.write("k", 1)
-    assert len(requests[2]) == 1
+    assert [list_paths(received).count("/k") for received in requests] == [0, 0, 1]
     assert client.served_by == "n3"
+
+
+@pytest.mark.parametrize("refusal", [(503, "ErrWrongLeader"), (307, "http://127.0.0.2:1/")])
+@pytest.mark.parametrize("change", [lambda client: client.write("k", 2), lambda client: client.cas("k", 1, 2)])
+def test_a_write_that_a_deposed_leader_refuses_is_unknown_and_the_next_one_finds_the_leader(answering, refusal, change):
+    client, (deposed, leader) = answering([(200, ""), refusal], (200, ""))
+    with pytest.raises(Indefinite):
+        change(client)
+    assert (list_paths(deposed), leader) == ([PROBE, "/k"], [])
+
+    change(client)
+    assert (list_paths(deposed), list_paths(leader)) == ([PROBE, "/k", PROBE], [PROBE, "/k"])
+
+
+@pytest.mark.parametrize(("election_ms", "paths"), [(3_600_000, [PROBE, "/k", "/k"]), (1, [PROBE, "/k"] * 2)])
+def test_a_leader_is_probed_again_once_another_may_have_been_elected(answering, election_ms, paths):
+    client, (follower, leader) = answering((503, "not leader"), (200, ""), election_timeout_ms=[election_ms] * 2)
+    client.write("k", 1)
+    time.sleep(0.002)
+    client.write("k", 2)
+    assert (list_paths(follower), list_paths(leader)) == ([PROBE] * 2, paths)
+
+
+def test_a_write_has_failed_if_all_nodes_refuse_its_probe(answering):
+    client, requests = answering(*[(503, "not leader")] * 3)
+    with pytest.raises(Definite, match="no leader"):
+        client.write("k", 1)
+    assert list(map(list_paths, requests)) == [[PROBE]] * 3
 
 
 def test_a_deposed_leader_that_failed_a_request_is_asked_last(answering):
@@ -108,7 +144,7 @@ def test_a_write_with_an_unknown_outcome_is_not_repeated(answering, response):
     client, requests = answering(response, (200, ""))
     with pytest.raises(Indefinite):
         client.write("k", 1)
-    assert [len(received) for received in requests] == [1, 0]
+    assert list(map(list_paths, requests)) == [[PROBE, "/k"], []]
 
 
 @pytest.mark.parametrize(
@@ -129,17 +165,17 @@ def test_followers_that_refuse_unclearly_get_only_probes(answering):
 
 
 @pytest.mark.parametrize(
-    ("refusal", "keys", "error"),
+    ("refusal", "keys"),
     [
-        ((503, "Not the leader"), {}, Definite),
-        ((307, "http://127.0.0.2:1/"), {}, Definite),
-        ((503, "Not the leader"), {"only_leader_answers": True}, Indefinite),
+        ((503, "Not the leader"), {}),
+        ((307, "http://127.0.0.2:1/"), {}),
+        ((503, "Not the leader"), {"only_leader_answers": True}),
     ],
 )
-def test_a_client_that_stays_at_its_node_sends_no_probe_and_follows_no_refusal(answering, refusal, keys, error):
+def test_a_client_that_stays_at_its_node_sends_no_probe_and_follows_no_refusal(answering, refusal, keys):
     client, requests = answering(refusal, (200, ""), **keys)
     client.stay_at_node()
-    with pytest.raises(error):
+    with pytest.raises(Indefinite):
         client.write("k", 1)
     assert [[path for path, _ in received] for received in requests] == [["/k"], []]
     assert client.served_by == "n1"
@@ -168,8 +204,9 @@ def test_a_response_that_is_not_understood_is_not_a_missing_key(answering):
 @pytest.mark.parametrize(("status", "error"), [(409, Definite), (500, Indefinite)])
 def test_only_a_mismatch_fails_a_cas(answering, status, error):
     client, _ = answering((status, ""))
-    with pytest.raises(error):
+    with pytest.raises(error) as raised:
         client.cas("k", 1, 2)
+    assert getattr(raised.value, "is_mismatch", False) == (status == 409)
 
 
 def test_a_key_stays_one_argument_of_a_command(tmp_path):
@@ -216,7 +253,7 @@ def test_grpc_takes_a_proto_with_imports_and_bytes(tmp_path):
     try:
         client.write(ODD_KEY, 4)
         assert client.read(ODD_KEY) == 4
-        assert mark_value(ODD_KEY, 4).encode() in written[0]
+        assert mark_value(ODD_KEY, 4).encode() in written[-1]
     finally:
         client.close()
         server.stop(0).wait()

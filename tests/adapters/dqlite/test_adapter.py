@@ -98,11 +98,13 @@ def test_a_key_that_is_not_there_is_none():
     assert Server(result(1), rows(None)).client().read("a") is None
 
 
-def test_a_compare_and_set_that_changed_no_row_did_nothing():
-    server = Server(result(0), result(1))
+@pytest.mark.parametrize("fence", [result(1), LOST])
+def test_a_compare_and_set_that_changed_no_row_is_a_mismatch_if_the_node_still_leads(fence):
+    server = Server(result(0), fence, result(1))
     client = server.client()
-    with pytest.raises(Definite, match="was not 1"):
+    with pytest.raises(Definite, match="was not 1") as refusal:
         client.cas("a", 1, 2)
+    assert refusal.value.is_mismatch == (fence != LOST)
     client.cas("a", None, 2)
     assert b"INSERT OR IGNORE" in server.asked[-1][1]
 

@@ -97,6 +97,15 @@ def test_a_wait_that_is_not_met_did_nothing():
         client.cas("a", 1, 2)
 
 
+def test_a_client_hangs_up_before_a_node_repeats_its_transaction():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        client = OvsdbClient(listener.getsockname(), 3600, election_s=0.01)
+        with pytest.raises(Indefinite, match="timed out"):
+            client.cas("a", 1, 2)
+        with listener.accept()[0] as connection, connection.makefile("rb") as stream:
+            assert stream.read().count(b'"transact"') == 1
+
+
 def test_a_write_without_an_answer_may_have_happened_and_a_read_not():
     client, _ = serve(None)
     with pytest.raises(Indefinite):

@@ -19,7 +19,6 @@ from raftmon.driver.analysis.anomalies.evidence import (
 from raftmon.driver.analysis.anomalies.explain import explain
 from raftmon.driver.analysis.anomalies.suspicions import UNKNOWN
 from raftmon.driver.histories.operation import Operation, Outcome
-from raftmon.driver.storage.config import StoredSettings
 
 S = 1_000_000_000
 
@@ -255,12 +254,3 @@ def test_a_vote_for_a_worse_log_explains_a_lost_entry_better_than_two_leaders():
     lost = evidence(READ_LATER, together=(pair,), anomalies=frozenset({"read-never-committed"}))
     assert "two nodes led" in explain(lost).blame
     assert "broke the rule vote_log" in explain(replace(lost, first_violation=(7 * S, "vote_log"))).blame
-
-
-def test_a_refused_write_in_the_log_points_at_the_file_of_a_described_server():
-    refused = replace(operation(), outcome=Outcome.FAIL, error="n1 answered put with 'no'")
-    found = evidence(OperationEvidence(refused, (entry(4),)), anomalies=frozenset({"failed-but-committed"}))
-    cause = explain(found, StoredSettings(system="mine.toml")).blame
-    assert "not_leader" in cause
-    assert refused.error in cause
-    assert "not_leader" not in explain(found, StoredSettings(system="etcd")).blame

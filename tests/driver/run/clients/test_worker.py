@@ -127,6 +127,13 @@ def test_a_failed_cas_says_what_it_saw_and_the_next_one_expects_it(tmp_path):
     assert script.calls[-1][3] == 99
 
 
+@pytest.mark.parametrize("field", ["mismatch", "conflict"])
+def test_a_refused_cas_records_whether_it_compared_the_value(tmp_path, field):
+    refusal = Definite("no", **{f"is_{field}": True})
+    _, _, events = work(tmp_path, [refusal] * 8, weights={"reads": 0, "writes": 0, "cas": 1})
+    assert events[-1].keys() & {"mismatch", "conflict"} == {field}
+
+
 def test_what_was_read_is_the_value_of_the_ok_event(tmp_path):
     _, _, events = work(tmp_path, [17, None], weights={"reads": 1, "writes": 0, "cas": 0})
     assert [event["value"] for event in events] == [None, 17, None, None]
