@@ -180,17 +180,24 @@ def _check_empty_start(columns: Columns, seen: Observations) -> Iterator[BrokenA
 
     sent: set[Any] = set()  # also by failed writes
     first_change_ns: dict[int, int] = {}
+    replaced_ns: dict[int, int] = {}  # when each key had certainly lost its initial value
     kinds = [FUNCTIONS.get(name) for name in columns.f_names]
     for row, f in enumerate(columns.f.tolist()):
         if kinds[f] in (WRITE, CAS):
             value = columns.value[row]
             sent.add(freeze(value[1] if kinds[f] == CAS and is_pair(value) else value))
             first_change_ns.setdefault(int(columns.key[row]), int(columns.call_ns[row]))
+            if columns.outcome[row] == OUTCOME_OK:
+                key = int(columns.key[row])
+                replaced_ns[key] = min(replaced_ns.get(key, NEVER), int(columns.return_ns[row]))
 
-    for row in unexplained_reads:
+    invented_reads = [row for row in unexplained_reads if freeze(seen.values[int(seen.saw[row])]) not in sent]
+    if any(seen.call_ns[row] > replaced_ns.get(int(seen.key[row]), NEVER) for row in invented_reads):
+        return  # no initial value explains a read that follows a write, so the checkers' finding stands
+
+    for row in invented_reads:
         value = seen.values[int(seen.saw[row])]
-        precedes_all_changes = int(seen.return_ns[row]) < first_change_ns.get(int(seen.key[row]), NEVER)
-        if precedes_all_changes and freeze(value) not in sent:
+        if int(seen.return_ns[row]) < first_change_ns.get(int(seen.key[row]), NEVER):
             operation = columns.operation(row)
             saw = f"operation {operation.index} saw {value!r} on {operation.key!r}"
             yield BrokenAssumption(EMPTY, f"{saw} before any write began, and no client ever wrote that value")

@@ -191,7 +191,7 @@ def other_interpretations(
 
     With ``fields``, also try what its missing values and unknown fields may mean.
     """
-    spelled_once = unify_spellings(history)
+    spelled_once = None if history.meta.is_recorded else unify_spellings(history)
     if spelled_once is not None:
         respelled, spellings = spelled_once
         # Prefer to name a pair that occurs in the counterexample.

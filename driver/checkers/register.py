@@ -144,7 +144,8 @@ class RegisterChecker(SearchingChecker):
         in_zones = ~np.isin(seen.key, np.array(sorted(keys_to_search), np.int64))
         rows = np.flatnonzero(in_zones)
         violations = find_violations(seen, rows)
-        doubt = _find_notation_doubt(violations[0], original) if violations else None
+        has_notation = violations and not history.meta.is_recorded
+        doubt = _find_notation_doubt(violations[0], original) if has_notation else None
         if doubt is not None:
             key = columns.keys.objects[violations[0].key]
             description = describe_violation(violations[0], columns, scale_of(history), key)

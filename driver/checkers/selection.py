@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from raftmon.driver.checkers.assumptions import Assumptions
 from raftmon.driver.checkers.base import Checker
@@ -70,10 +71,13 @@ def checkers_for(
         check_code([name for name in names if is_file(name)], history.meta.source, trusted=trusted)
     if not names and history is not None:
         return checkers_for_history(history, level=level, recording=recording)
-    return [
-        Assumptions(recording=recording),
-        *restrict_checkers([_restricted_checker(name, level) for name in names or ("register",)], history),
+
+    is_recorded = history is not None and history.meta.is_recorded
+    is_of_workload = is_recorded and recording is not None and recording.settings.workload == workload
+    checkers = [
+        replace(_restricted_checker(name, level), is_of_workload=is_of_workload) for name in names or ("register",)
     ]
+    return [Assumptions(recording=recording), *restrict_checkers(checkers, history)]
 
 
 def checkers_for_history(

@@ -21,13 +21,24 @@ from difflib import get_close_matches
 import numpy as np
 
 from raftmon.driver.checkers.advice import SAID, Advice
-from raftmon.driver.checkers.base import BY_GRAVITY, ONLY_IF, UNDERSTOOD, Checker, Result, Valid, stops_by_itself
+from raftmon.driver.checkers.base import (
+    BY_GRAVITY,
+    ONLY_IF,
+    UNDERSTOOD,
+    Checker,
+    Counterexample,
+    Result,
+    Valid,
+    stops_by_itself,
+)
 from raftmon.driver.checkers.coverage import Extent, extent_of, with_extent
 from raftmon.driver.checkers.formatting import value_text
 from raftmon.driver.checkers.initial_values import check_with_initial_values
 from raftmon.driver.checkers.registry import CheckerKind
 from raftmon.driver.checkers.runner import Limited
+from raftmon.driver.histories.functions import TAKING
 from raftmon.driver.histories.history import History, is_pair
+from raftmon.driver.histories.operation import LAST_READS
 from raftmon.setup.util.deferred_imports import deferred_imports
 
 with deferred_imports():
@@ -37,6 +48,7 @@ _LEAST_TRIAL_S = 2.0
 _SIMPLE_CHECKERS = frozenset(("fifo-queue", "unordered-queue", "lock", "set-full"))
 """Checkers of objects whose operations have no further fields, besides those with initial values."""
 _TYPO_SIMILARITY = 0.7  # minimal similarity to a known name for a likely typing error
+_RETURNING_DATA = TAKING | {"drain"}
 
 READ_ONLY = frozenset(("range-read",))
 """Functions that no checker examines, and that certainly write nothing."""
@@ -64,7 +76,8 @@ class Understanding:
 
     ``lenient`` is the row's checker with weaker conditions. No checker understands the ``foreign`` functions.
     ``guessed``: the functions chose the checker, not the user. ``limits`` (seconds, MB) bound all its work. If it does
-    not support an initial value that was given, ``takes_initial`` is false.
+    not support an initial value that was given, ``takes_initial`` is false. It ``is_of_workload`` if raftmon has
+    recorded the history with a workload that lists this checker, so that the notation is beyond doubt.
     """
 
     checker: Checker
@@ -74,6 +87,7 @@ class Understanding:
     guessed: bool = False
     limits: tuple[float | None, float | None] = (None, None)
     takes_initial: bool = True
+    is_of_workload: bool = False
 
     @property
     def name(self) -> str:
@@ -119,7 +133,12 @@ class Understanding:
             )
             return with_extent(Result(Valid.UNKNOWN, self.name, sentence, advice=[Advice.CHOOSE_CHECKER]), extent)
 
-        restricted, unfit_values, only_reads_skipped = self._restrict(history, supported)
+        restricted = self._convert(history, supported)
+        reason_by_row = self.kind.shape.strange(restricted) if self.kind.shape is not None else {}
+        if self.is_of_workload and not self.foreign and (invented := self._find_invented(restricted, reason_by_row)):
+            return with_extent(invented, extent)
+
+        restricted, unfit_values, only_reads_skipped = self._skip(restricted, reason_by_row)
         started = time.perf_counter()
         result = check_with_initial_values(self.checker, restricted, self.kind.beginnings)
         skipped = result.details.get("skipped")  # transactions that Elle's own parser skipped
@@ -135,7 +154,7 @@ class Understanding:
         """Retract an invalid verdict that depends on how the history is read, or add under which condition it holds."""
         # Unknown fields may matter in other people's files. Those of a run's history have known meanings.
         is_simple_object = self.kind.beginnings is not None or self.name in _SIMPLE_CHECKERS
-        try_fields = history.meta.folder is None and is_simple_object
+        try_fields = history.meta.folder is None and not history.meta.is_recorded and is_simple_object
         for reading in other_interpretations(history, result.counterexample, fields=try_fields):
             valid = check(history.with_operations(reading.operations)).valid
             if valid is Valid.YES or (valid is Valid.UNKNOWN and not reading.needs_proof):
@@ -218,23 +237,33 @@ class Understanding:
             rest = f"; they may have written what was read. Without them it would be: {result.sentence}"
         result.retract(message + rest)
 
-    def _restrict(self, history: History, supported: set[str]) -> tuple[History, Counter[str], bool]:
-        """Return the history that the checker gets: its operations, under its own names, with values that it can read.
-
-        Also return how many of its operations were skipped, by their description, and whether these only read.
-        """
+    def _convert(self, history: History, supported: set[str]) -> History:
+        """Return the checker's operations of a history, under its own names and in its own notation."""
         aliases = self.kind.aliases
-        shape = self.kind.shape
         if supported != history.functions() or aliases.keys() & supported:
             own = (operation for operation in history.operations if operation.f in supported)
             history = history.with_operations(
                 replace(operation, f=aliases[operation.f]) if operation.f in aliases else operation for operation in own
             )
         convert_notation = self.kind.plainly
-        if convert_notation is not None:
-            history = convert_notation(history)
+        return history if convert_notation is None else convert_notation(history)
 
-        reason_by_row = shape.strange(history) if shape is not None else {}
+    def _find_invented(self, history: History, reason_by_row: dict[int, str]) -> Result | None:
+        """Return *invalid* if a server has answered a workload's read with a kind of value that no client writes."""
+        for row, why in reason_by_row.items():
+            read = history.columns.operation(row)
+            if read.ok and read.f in _RETURNING_DATA and read.value is not None and read.process < LAST_READS.stop:
+                sentence = (
+                    f"operation {read.index}, a {read.f} of {value_text(read.key)}, {why}: "
+                    f"it returned {value_text(read.value)}, which no client wrote"
+                )
+                example = Counterexample((read,), sentence, read.key, read.return_ns, minimal=True)
+                return Result(Valid.NO, self.name, sentence, counterexample=example)
+        return None
+
+    def _skip(self, history: History, reason_by_row: dict[int, str]) -> tuple[History, Counter[str], bool]:
+        """Return the history without these rows, their numbers by description, and whether they only read."""
+        shape = self.kind.shape
         if shape is None or not reason_by_row:
             return history, Counter(), True
         names = [history.columns.f_names[code] for code in history.columns.f[list(reason_by_row)].tolist()]

@@ -203,8 +203,9 @@ def _unfit_register_values(history: History) -> dict[int, str]:
     written_types = _WrittenTypes(written)
 
     for row in np.flatnonzero((kinds == READ) & (columns.outcome == OK)).tolist():
-        why = written_types.describe_misfit(columns.value[row])
-        if why:
+        value = columns.value[row]
+        is_exact = history.meta.is_recorded and type(value) in _SCALARS  # the server answered this very value
+        if not is_exact and (why := written_types.describe_misfit(value)):
             reasons[row] = f"gave {why}"
     return reasons
 

@@ -53,7 +53,7 @@ class Meta:
     ``ordered_only`` is true if the format has no times, so that times are line numbers. ``initial`` is the value of
     every register before its first write, or a dict with the value of each key. ``initial_known`` is whether it was
     specified, because None may be such a value. ``read_as`` lists the role of each field, if the fields have other
-    names than raftmon's.
+    names than raftmon's. A history ``is_recorded`` if raftmon's own clients wrote it, so that its values are exact.
     """
 
     source: Path | None = None
@@ -64,6 +64,7 @@ class Meta:
     initial: Any = None
     initial_known: bool = False
     read_as: str = ""
+    is_recorded: bool = False
 
 
 @dataclass(slots=True)

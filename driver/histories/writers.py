@@ -57,7 +57,8 @@ def events_of(history: History) -> Iterator[Event]:
     timed_events.sort(key=lambda entry: entry[:3])
     index = -1
     for index, (*_, event) in enumerate(timed_events):
-        yield {"index": index, **event}
+        # Readers recognize a recorded history by the order of its fields.
+        yield {"index": index, **({"time_ns": event["time_ns"]} if history.meta.is_recorded else {}), **event}
 
     problems = [[str(problem), problem.breaks] for problem in history.problems if problem.breaks][:_MOST_PROBLEMS]
     if problems:

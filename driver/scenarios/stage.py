@@ -20,7 +20,7 @@ from raftmon.driver.analysis.verdict.history import choose_checkers
 from raftmon.driver.analysis.verdict.invariants import new_violations
 from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, Checker, Result, Valid, combine
 from raftmon.driver.checkers.registry import checker_kinds
-from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.histories.readers.recorded import read_recorded
 from raftmon.driver.run.faults.base import Effect, Unavailable
 from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.run.faults.registry import plan_schedule
@@ -156,7 +156,7 @@ class Stage:
 
         It is 0 if that is less than 500 ms. Working clients are included once their ``with`` block has ended.
         """
-        gaps = outages(read_history(self.inner.folder.path), from_ns, to_ns)
+        gaps = outages(read_recorded(self.inner.folder.path), from_ns, to_ns)
         return max((gap["ms"] for gap in gaps), default=0.0)
 
     def until_wire(self, ask: Callable[[], T | None], timeout_s: float = 3.0) -> T | None:

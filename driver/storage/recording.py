@@ -47,7 +47,7 @@ from raftmon.setup.util.records import convert_intact_parts, read_intact_lines, 
 from raftmon.setup.util.run_log import RunLog
 
 with deferred_imports():
-    from raftmon.driver.histories.readers.formats import read_history
+    from raftmon.driver.histories.readers.recorded import read_recorded
     from raftmon.driver.storage.derived import DerivedResults
     from raftmon.driver.storage.faults import group_acts, list_acts, list_logged_faults
     from raftmon.driver.storage.monitor_config import read_monitor_config
@@ -231,7 +231,7 @@ class Recording:
         self.check_history_was_shared()
         if not self.has_folder or (self.is_attached and not self.folder.history.exists()):
             return History(())
-        return read_history(self.folder.path)
+        return read_recorded(self.folder.path)
 
     def check_history_was_shared(self) -> None:
         """Raise InputError if this is the export of a run whose history is private."""

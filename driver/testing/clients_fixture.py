@@ -18,7 +18,7 @@ from raftmon.driver.checkers.base import LAST_READS_NAME, Result, Valid, combine
 from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.outages import OUTAGE_MS
-from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.histories.readers.recorded import read_recorded
 from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.spec import LoadSpec
 from raftmon.driver.storage.client_counts import FleetStats
@@ -134,7 +134,7 @@ class TestHistory:
 
     def operations(self) -> list[Operation]:
         """Return the recorded operations so far."""
-        return list(read_history(self._cluster.inner.folder.path))
+        return list(read_recorded(self._cluster.inner.folder.path))
 
     def outages(self, least_ms: float = OUTAGE_MS) -> list[Incident]:
         """Return those ``incidents`` in which the whole cluster served no client."""

@@ -16,7 +16,7 @@ from raftmon.driver.analysis.verdict.wire import is_described, operation_effects
 from raftmon.driver.checkers.wire.checker import Wire, same_text, written_value
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import Operation
-from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.histories.readers.recorded import read_recorded
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
@@ -40,11 +40,11 @@ def account_for_unrecorded(folder: RunFolder, activity: Activity, facts: RunFact
     """
     if not folder.history.exists():
         return
-    history = read_history(folder.path)
+    history = read_recorded(folder.path)
     keys = {same_text(operation.key) for operation in history} - {None}
     has_registers = history.functions() <= Wire.functions and activity.workload in ("", "register")
     if has_registers and activity.plain_writes.record(folder.history, keys):
-        history = read_history(folder.path)
+        history = read_recorded(folder.path)
 
     certain = keys & activity.plain_writes.list_keys()
     doubtful = set[str]()

@@ -7,7 +7,7 @@ from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.histories.history import NEVER
-from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.histories.readers.recorded import read_recorded
 from raftmon.driver.storage.exemption import Scope
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import STORES, RunFolder
@@ -24,7 +24,7 @@ def check_stores(recording: Recording) -> list[Result]:
         return []
     changed = {change.node for change in recording.log.select(MemberChanged)}
     lost = _list_lost_nodes(recording)
-    queries = read_history(path)
+    queries = read_recorded(path)
     queries = queries.with_operations(query for query in queries if query.node not in lost)
     return [check_safely(StoresAgree(set(recording.config.nodes) - changed - lost), queries)]
 
@@ -47,6 +47,6 @@ def store_words(folder: RunFolder) -> dict[str, str]:
         return {}
     return {
         response.node: f"hash {response.value.get('hash')} at revision {response.value.get('revision')}"
-        for response in read_history(path)
+        for response in read_recorded(path)
         if response.node is not None and isinstance(response.value, dict)
     }

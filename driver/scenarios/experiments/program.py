@@ -12,7 +12,7 @@ from msgspec import structs
 from raftmon.driver.analysis.account.reading import require_raft
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.outages import answer_times, longest_silence_ms
-from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.histories.readers.recorded import read_recorded
 from raftmon.driver.run.faults.registry import plan_schedule
 from raftmon.driver.run.finish import conclude
 from raftmon.driver.scenarios.execution import ScenarioExecution
@@ -116,7 +116,7 @@ class ExperimentExecution(ScenarioExecution):
         if window is None or result["outcome"] == AttemptOutcome.NOT_SET_UP:
             return
 
-        history = read_history(folder.path)
+        history = read_recorded(folder.path)
         began_ns = int(history.columns.call_ns.min())
         facts = structs.replace(self._program.facts, began_ns=began_ns)
         results = conclude(folder, facts, open_event_log(folder.events, "driver"), keep_data=False)

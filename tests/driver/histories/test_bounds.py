@@ -10,7 +10,7 @@ import zstandard
 from raftmon.checkers import check_safely, checkers_for_history, combine
 from raftmon.driver.cli import main
 from raftmon.driver.histories.history import READABLE
-from raftmon.driver.histories.readers import formats as source
+from raftmon.driver.histories.readers import source
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.setup.errors import InputError
 
