@@ -54,6 +54,8 @@ class AdapterHooks:
         False if the nodes need no traffic between them, so that silent nodes may still be one cluster
     ``joins_running``
         whether a node must run before it is added to the members
+    ``members_fixed_s``
+        for how long a new cluster refuses to change its members; a run with such a fault begins that much later
     ``leader_is_asked``
         whether the leader is taken from the nodes' own reports (``Leader``), because the messages also show leaders of
         other groups
@@ -122,6 +124,7 @@ class AdapterHooks:
     transparent: bool = False
     peers_talk: bool = True
     joins_running: bool = False
+    members_fixed_s: float = 0.0
     leader_is_asked: bool = False
     promises: Mapping[str, str] = field(default_factory=dict)
     survives: Collection[str] = SURVIVES

@@ -110,8 +110,12 @@ def broken_assumptions(history: History, recording: Recording) -> Iterator[Broke
     elif not np.any(history.columns.outcome == OUTCOME_OK):
         error = _first_error(history.columns)
         reason = f"; the first error: {str(error)[:200]}" if error else ""
-        sentence = f"none of its {len(history):,} operations did, so the system's data is unknown{reason}"
-        yield BrokenAssumption(SUCCEEDED, sentence, "make sure that the system answers its clients, and run it again")
+        failed = "its only operation did not" if len(history) == 1 else f"none of its {len(history):,} operations did"
+        sentence = f"{failed}, so the system's data is unknown{reason}"
+        advice = "record an operation that succeeds too, such as a read when the system serves"
+        if config.settings.duration_s:  # a run, whose clients have tried throughout
+            advice = "make sure that the system answers its clients, and run it again"
+        yield BrokenAssumption(SUCCEEDED, sentence, advice)
 
     # The reader of the file has noted which assumption each of its problems breaks.
     for name in (READABLE, ONE_IN_FLIGHT, MONOTONIC, TOLD):

@@ -257,8 +257,8 @@ class Understanding:
                     f"operation {read.index}, a {read.f} of {value_text(read.key)}, {why}: "
                     f"it returned {value_text(read.value)}, which no client wrote"
                 )
-                example = Counterexample((read,), sentence, read.key, read.return_ns, minimal=True)
-                return Result(Valid.NO, self.name, sentence, counterexample=example)
+                example = Counterexample((read,), sentence, read.key, read.return_ns, minimal=True, anomaly="phantom")
+                return Result(Valid.NO, self.name, sentence, {"anomalies": {"phantom": 1}}, example)
         return None
 
     def _skip(self, history: History, reason_by_row: dict[int, str]) -> tuple[History, Counter[str], bool]:

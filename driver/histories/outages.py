@@ -24,6 +24,8 @@ _NEXT_REQUEST_NS = 2_000_000_000  # a failure that comes later after a refusal i
 _ROUNDING_NS = 100_000  # of the times of an outage
 SESSIONS = ("watch", "observe")
 """Functions that end by the client's clock, and succeed even if the server sends nothing."""
+LOCAL_READS = ("read-local",)
+"""Functions that a node answers without a quorum. They say nothing about the cluster."""
 
 
 def find_lost_races(columns: Columns) -> NDArray[np.bool_]:
@@ -78,7 +80,8 @@ def _number_asked_nodes(columns: Columns) -> Integers:
 
 def answer_times(history: History) -> Integers:
     """Return when each answer came that ends an outage (CLOCK_MONOTONIC), unordered."""
-    returns_ns: Integers = history.columns.return_ns[find_served(history.columns)]
+    columns = history.columns
+    returns_ns: Integers = columns.return_ns[find_served(columns) & ~columns.are_of(LOCAL_READS)]
     return returns_ns
 
 
@@ -225,12 +228,16 @@ class Requests(NamedTuple):
 
 
 def read_requests(
-    history: History, timeout_ns: int, end_ns: int | None, waits: Sequence[tuple[int, int, bool]] = ()
+    history: History,
+    timeout_ns: int,
+    end_ns: int | None,
+    waits: Sequence[tuple[int, int, bool]] = (),
+    local_reads: Sequence[str] = LOCAL_READS,
 ) -> Iterator[Requests]:
     """Yield the requests to the cluster, and then those to each node that a client asked first.
 
     Without ``end_ns``, they end with the last event. ``waits`` has the times in which programs could connect to no
-    node, each with whether that lasted to the end.
+    node, each with whether that lasted to the end. The requests to the cluster lack the ``local_reads``.
     """
     columns = history.columns
     nodes = [node for node, _ in columns.places]
@@ -253,8 +260,9 @@ def read_requests(
         end_ns = int(np.where(has_returned, columns.return_ns, columns.call_ns).max(initial=0))
     end_ns = min(end_ns, int(table[:, 1].max(initial=0)))
 
+    local_rows = np.flatnonzero(columns.are_of(local_reads))
     for node in (None, *sort_numerically(set(filter(None, nodes)))):
-        own = table[table[:, -1] == nodes.index(node)] if node else table
+        own = table[table[:, -1] == nodes.index(node) if node else ~np.isin(table[:, -2], local_rows)]
         call_ns, until_ns, answered, served, failed_cas, rows, asked = own.T
         flags = answered > 0, served > 0, failed_cas > 0
         yield Requests(node, end_ns, call_ns.copy(), until_ns, *flags, asked, rows, columns, timeout_ns)

@@ -138,6 +138,8 @@ class LoadSpec:
     """How long the clients work. By default they work until they are stopped."""
     fail_over: bool = False
     """Whether a client moves on to the next of those nodes after a call without an answer."""
+    awaits_response: bool = True
+    """Whether the work begins only when each client has had a response. Otherwise one attempt is enough."""
 
     def __post_init__(self) -> None:
         check_size("clients", self.clients, MAX_CLIENTS)

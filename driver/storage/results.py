@@ -95,6 +95,7 @@ class Liberties(Struct, kw_only=True):
     """What a test did that a run never does. ``analysis/verdict/liberties.py`` says what follows for the checks."""
 
     ran_workload: bool = False  # clients worked until their final reads
+    expects_no_service: bool = False  # they began with ``at_least=0``, and no operation succeeded
     has_failed: bool = False  # the test's own code did not pass
     given_rules: list[str] = []  # the names of the rules that came from the command line, and not from the test
     undone_periods_ns: list[tuple[int, int]] = []  # from a backup to its restore
@@ -212,6 +213,8 @@ class OperationCounts(Struct, frozen=True, omit_defaults=True):
     info: int
     latency_ms: dict[str, float]  # p50, p99 and max of the ok operations; empty if there are none
     lost_races: int = 0  # those of ``fail`` that found another value than expected
+    last_errors: int = 0  # the calls after the last answered one, if other functions were served meanwhile
+    last_error: str = ""  # the most common error of those
 
 
 class OverlapRow(Struct, frozen=True):

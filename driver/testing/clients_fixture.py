@@ -77,6 +77,7 @@ class TestClients:
     ) -> Iterator[Work]:
         """Run the workload ``name`` during the block, which begins after ``at_least`` successful operations.
 
+        With ``at_least=0``, the clients also begin if the cluster does not serve.
         At the end of the block, the clients finish the operations in flight, and everything is read once through every
         node. A cluster can have only one ``working`` block, because it has one set of keys. With ``fail_over``, a
         client uses the next node after a call without an answer, until its own node serves again.
@@ -93,7 +94,17 @@ class TestClients:
         inner = self._cluster.inner
         parameters |= omit_missing_cas(name, parameters, hooks(inner.adapter).client_class())
         seed = inner.spec.seed
-        load = LoadSpec(name, parameters, seed, clients, pin, rate, op_timeout_s=op_timeout_s, fail_over=fail_over)
+        load = LoadSpec(
+            name,
+            parameters,
+            seed,
+            clients,
+            pin,
+            rate,
+            op_timeout_s=op_timeout_s,
+            fail_over=fail_over,
+            awaits_response=at_least > 0,
+        )
         if fail_over:  # the outages depend on which nodes the clients could have asked
             update_settings(inner.folder, fail_over=True, pin=pin)
 
@@ -103,13 +114,15 @@ class TestClients:
             eventually(lambda: fleet.stats().ok >= at_least, f"{at_least} operations that were ok")
             yield work
         work.stats = run.facts.clients
+        activity.liberties.expects_no_service = not (at_least or work.stats.ok)
 
         if self._cluster.thorough and has_stale_reads(inner.system):
             # A deposed leader may answer for seconds after a heal, and a stale final read would count as a lost write.
             await_settled(inner, _RECONNECT_S, may_be_stale=True)
             # The new leader may have answered the read that went through the deposed one.
             until(self._has_at_most_one_leader, _RECONNECT_S, _POLL_S)
-        run.read_back(load)
+        if not activity.liberties.expects_no_service:  # else the final reads would wait in vain, and follow the heal
+            run.read_back(load)
         activity.liberties.ran_workload = True
 
     def _has_at_most_one_leader(self) -> bool:

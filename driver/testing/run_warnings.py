@@ -25,6 +25,8 @@ from raftmon.monitor.stored_counters import RESIZED_ADVICE, Counters
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology
 
+_OPTIONAL_ADVICE = ". If the rule need not match, add it with optional=True, or end its line with optional"
+
 
 class Notice(NamedTuple):
     """A warning. ``sentence`` is as in results.json, and ``place`` is None if no line of the user's has caused it."""
@@ -105,7 +107,8 @@ class RunWarnings:
             elif is_over:
                 self._reported_rules.add(name)
                 given, place = self._rules.get(name, (None, None))
-                self.add(Notice(sentence, place, _explain_rule(given, hosts, active_hosts), is_unmet=name in unmet))
+                advice = _explain_rule(given, hosts, active_hosts) + (_OPTIONAL_ADVICE if name in unmet else "")
+                self.add(Notice(sentence, place, advice, is_unmet=name in unmet))
 
         for name, counts in select_user_rules(counters).items():
             sentence = f"rule {name} {RESIZED_ADVICE}"

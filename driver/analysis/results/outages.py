@@ -17,7 +17,7 @@ from raftmon.driver.analysis.incidents.phases import Investigation
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.outage import Outage
-from raftmon.driver.histories.outages import OUTAGE_MS, read_requests
+from raftmon.driver.histories.outages import LOCAL_READS, OUTAGE_MS, read_requests
 from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind, order_incidents
@@ -111,12 +111,17 @@ def read_incidents(recording: Recording, least_ms: float = OUTAGE_MS) -> Sequenc
 
 
 def add_outages(
-    account: Account, recording: Recording, history: History, facts: RunFacts, least_ms: float = OUTAGE_MS
+    account: Account,
+    recording: Recording,
+    history: History,
+    facts: RunFacts,
+    least_ms: float = OUTAGE_MS,
+    local_reads: Sequence[str] = LOCAL_READS,
 ) -> Downtime:
     """Join the outages in a history with an account. A live run is measured up to its last event."""
     timeout_ns = round(recording.settings.op_timeout_s * 1e9)
     waits = [(each.start_ns, each.stop_ns, each.at_least) for each in facts.connection_waits if each.is_outage]
-    everyone = list(read_requests(history, timeout_ns, work_ended_ns(recording.settings, facts), waits))
+    everyone = list(read_requests(history, timeout_ns, work_ended_ns(recording.settings, facts), waits, local_reads))
     known_nodes = _count_known_nodes(recording.settings)
     found = [
         (requests, outage)

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from raftmon.driver.histories.functions import READS, STORING
 from raftmon.driver.quantities import count_outcomes
 from raftmon.driver.storage.results import Results
 
 _QUANTILES = ("p50", "p99", "max")
 OPERATION_COLUMNS = ("ok", "refused", "failed", "unknown", *_QUANTILES)
+_ONLY_READING = READS | {"read-at", "read-local", "list", "watch", "observe"}
 _BACKLOG_MS = 100.0
 """If the latency from the scheduled start exceeds that from the call by this much, both are shown."""
 
@@ -54,3 +56,16 @@ def describe_clients(results: Results, *, verbose: bool = False) -> Iterator[str
     has_backlog = results.settings.rate and latency_ms and scheduled_ms > latency_ms["p99"] + _BACKLOG_MS
     if has_backlog and (verbose or not results.incidents):
         yield f"p99 {milliseconds(scheduled_ms)} including the wait to be sent"
+    yield from _describe_untested(results)
+
+
+def _describe_untested(results: Results) -> Iterator[str]:
+    """Yield what the clients could not show: they only read, or all calls of one function ended with an error."""
+    if results.operations.keys() <= _ONLY_READING and not results.settings.programs:
+        yield "the clients only read, so the history shows nothing about writes"
+
+    has_refused_writes = any(incident.of_writes for incident in results.incidents or ())
+    for f, row in results.operations.items():
+        if row.last_errors and not (has_refused_writes and f in STORING):  # that incident has its own line
+            which = "all" if row.last_errors == row.ok + row.fail + row.info else "the last"
+            yield f"{which} {row.last_errors:,} calls of {f} ended with an error, mostly: {row.last_error}"

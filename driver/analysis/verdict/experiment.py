@@ -42,7 +42,8 @@ def check_experiment(recording: Recording) -> list[Result]:
     faults = facts.faults
     requires_acts = facts.requires_acts or recording.is_attached
     # Without a workload, a test may expect all its writes to fail.
-    requires_write = facts.liberties is None or facts.liberties.ran_workload
+    liberties = facts.liberties
+    requires_write = liberties is None or (liberties.ran_workload and not liberties.expects_no_service)
 
     unmet = list(_find_unmet(faults, counters)) if requires_acts else []
     shortfalls = [

@@ -5,18 +5,22 @@ so a run with ``kill-all`` would fail by the length of its own fault. And a clie
 
 So an outage counts without the phases for which the cluster cannot be blamed. What remains is its own time: timeouts,
 elections and restarts. The clients' timeouts count too, because an application would wait for them as well.
+A read that one node answers from its own store ends no outage.
 """
 
 from __future__ import annotations
 
+from raftmon.adapters import hooks
 from raftmon.driver.analysis.account.reading import read_account
 from raftmon.driver.analysis.anomalies.evidence import OUTAGE_LIMIT
 from raftmon.driver.analysis.results.client_load import describe_disturbed_times
 from raftmon.driver.analysis.results.outages import add_outages
+from raftmon.driver.analysis.verdict.documented import has_stale_reads
 from raftmon.driver.analysis.verdict.liberties import LeftOut
-from raftmon.driver.checkers.base import Result, Valid
-from raftmon.driver.histories.outages import OUTAGE_MS, qualify
+from raftmon.driver.checkers.base import BY_GRAVITY, Result, Valid
+from raftmon.driver.histories.outages import LOCAL_READS, OUTAGE_MS, qualify
 from raftmon.driver.quantities import enumerated, format_duration, plain_number
+from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.incidents import Incident, PhaseKind
 from raftmon.driver.storage.recording import Recording
 
@@ -40,38 +44,62 @@ def check_outage_limit(recording: Recording) -> list[Result]:
     if limit_s is None or facts.ended_ns is None:
         return []
     limit = f"the limit of {plain_number(limit_s)} s"
-    if not len(recording.history) and not facts.connection_waits:
-        return [Result(Valid.UNKNOWN, OUTAGE_LIMIT, f"unknown: no request of a client shows whether {limit} was kept")]
+    history, local_reads = recording.history, _list_local_reads(recording.config)
+    if history.functions() <= set(local_reads) and not facts.connection_waits:
+        request = "request that needs a quorum" if len(history) else "request of a client"
+        return [Result(Valid.UNKNOWN, OUTAGE_LIMIT, f"unknown: no {request} shows whether {limit} was kept")]
     if disturbances := describe_disturbed_times(recording):
         sentence = f"unknown: {limit} was not checked, because the times were disturbed: {disturbances[0]}"
         return [Result(Valid.UNKNOWN, OUTAGE_LIMIT, sentence)]
 
     least_ms = min(OUTAGE_MS, limit_s * 1000)
-    incidents = add_outages(read_account(recording), recording, recording.history, facts, least_ms).incidents
-    return [compare_with_limit([incident for incident in incidents if incident.node is None], limit_s)]
+    incidents = add_outages(read_account(recording), recording, history, facts, least_ms, local_reads).incidents
+    result = compare_with_limit([incident for incident in incidents if incident.node is None], limit_s)
+    if "read" in local_reads and result.valid is not Valid.YES:  # the summary's outages end with such a read
+        result.text += " (reads do not count, because they need no quorum)"
+    return [result]
+
+
+def _list_local_reads(config: Config) -> tuple[str, ...]:
+    """Return the functions that the nodes of a run answer without a quorum."""
+    promises_less = config.promises.get("register") == hooks.LOCAL_READS or has_stale_reads(config.settings.system)
+    return (*LOCAL_READS, "read") if promises_less or config.reads == "local" else LOCAL_READS
 
 
 def compare_with_limit(outages: list[Incident], limit_s: float) -> Result:
-    """Return the result for the outages of the whole cluster."""
-    limit = f"the limit of {plain_number(limit_s)} s"
-    longest = max(outages, key=_count_ms, default=None)
-    counted_ms = _count_ms(longest) if longest else 0.0
-    details = {"limit_ms": limit_s * 1000, "counted_ms": counted_ms}
-    if longest is None:
-        return Result(Valid.YES, OUTAGE_LIMIT, f"valid: {limit} was kept: the cluster had no outage", details)
+    """Return the worst result of the whole cluster's outages. Among equal ones, it is that of the longest."""
+    results = [_judge_outage(outage, limit_s) for outage in sorted(outages, key=_count_ms, reverse=True)]
+    if results:
+        return min(results, key=lambda result: BY_GRAVITY.index(result.valid))
 
-    length = _describe_length(longest, limit_s)
+    sentence = f"valid: the limit of {plain_number(limit_s)} s was kept: the cluster had no outage"
+    return Result(Valid.YES, OUTAGE_LIMIT, sentence, {"limit_ms": limit_s * 1000, "counted_ms": 0.0})
+
+
+def _judge_outage(outage: Incident, limit_s: float) -> Result:
+    limit = f"the limit of {plain_number(limit_s)} s"
+    counted_ms = _count_ms(outage)
+    details = {"limit_ms": limit_s * 1000, "counted_ms": counted_ms}
+    length = _describe_length(outage, limit_s)
+    if counted_ms <= limit_s * 1000 and outage.at_least:
+        sentence = (
+            f"unknown: {limit} may have been exceeded: the outage from {outage.start_s:z.1f} s on had not ended when "
+            f"the clients stopped, and counts {length}"
+        )
+        advice = "let the clients work longer (--duration), or end the fault earlier"
+        return Result(Valid.UNKNOWN, OUTAGE_LIMIT, sentence, details).with_advice(advice)
     if counted_ms <= limit_s * 1000:
         sentence = f"valid: {limit} was kept: the longest outage counts {length}"
         return Result(Valid.YES, OUTAGE_LIMIT, sentence, details)
-    if longest.cut_off_hosts:
-        hosts = enumerated(longest.cut_off_hosts)
+
+    if outage.cut_off_hosts:
+        hosts = enumerated(outage.cut_off_hosts)
         sentence = f"unknown: {hosts} waited beyond {limit} behind a cut, and no other client asked"
         return Result(Valid.UNKNOWN, OUTAGE_LIMIT, sentence, details).with_advice("let every client send requests")
-    if longest.only_asked:
-        sentence = f"unknown: {longest.only_asked} exceeded {limit}, but no client asked another node"
+    if outage.only_asked:
+        sentence = f"unknown: {outage.only_asked} exceeded {limit}, but no client asked another node"
         return Result(Valid.UNKNOWN, OUTAGE_LIMIT, sentence, details).with_advice("let the clients use all nodes")
-    sentence = f"invalid: {limit} was exceeded: from {longest.start_s:z.1f} s on, no client was served for {length}"
+    sentence = f"invalid: {limit} was exceeded: from {outage.start_s:z.1f} s on, no client was served for {length}"
     return Result(Valid.NO, OUTAGE_LIMIT, sentence, details)
 
 

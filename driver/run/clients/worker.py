@@ -266,6 +266,8 @@ class ClientThread(threading.Thread):
         self._workload = workload
         self._hooks = hooks(workload)
         self._start_signal = start_signal
+        # A workload that prepares its data, or adapts to the clients, cannot begin without a response.
+        self._awaits_response = load.awaits_response or hasattr(workload, "prepare") or bool(self._hooks.optional)
 
         self._chooser = chooser
         self._connect = connect
@@ -323,7 +325,7 @@ class ClientThread(threading.Thread):
                 self.session.close()
 
                 # The links' latency may exceed the operations' timeout. That is a result, and no reason not to begin.
-                if self._is_served_by(self._connect_patiently):
+                if not self._awaits_response or self._is_served_by(self._connect_patiently):
                     self.connected.set()
                     return True
                 if not is_refusal(error, time.monotonic() - attempt_s):

@@ -7,9 +7,11 @@ are ``leader one follower minority majority all all-but-one nK``.
 from __future__ import annotations
 
 import inspect
+import math
 import re
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Any, Literal, NamedTuple, Protocol, cast
@@ -113,6 +115,9 @@ class Effect:
 
 _RAFT_GROUP = "_raft_group"
 """The attribute of a fault that has the option ``group``. Every fault that needs the leader takes that option."""
+
+planned_length_s: ContextVar[float] = ContextVar("planned_length_s", default=math.inf)
+"""How long the fault on this thread is to last, if the user has named it in a schedule."""
 
 Target = Cluster
 """A running cluster, as faults see it. Each fault runs on its own thread."""

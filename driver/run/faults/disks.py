@@ -19,10 +19,13 @@ from random import Random
 from typing import Any, NamedTuple
 
 from raftmon.adapters.capabilities import WriteAheadLog
+from raftmon.adapters.file_check import DescribedByFile
+from raftmon.adapters.hooks import POWER_CUT, hooks
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.cluster.acts import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, select
+from raftmon.driver.run.faults.data_evidence import has_data
 from raftmon.driver.run.faults.nodes import KillFault, NodeFault, Restart
 from raftmon.setup.binaries.libfuse import provide_libfuse
 from raftmon.setup.disks.disk import DiskBehaviour, why_not
@@ -370,6 +373,7 @@ class PowerCut(_OnDisks, KillFault):
     def __init__(self, name: str, node: str, keep: float, torn: float) -> None:
         super().__init__(name, node)
         self._surviving_share = CutShare(keep, torn)
+        self._unreached = ""  # why the cut could not reach the server's data
 
     def start(self, target: Target, random: Random) -> Effect:
         """Cut the power of the selected nodes that are alive. All are killed before the first disk is changed."""
@@ -379,14 +383,39 @@ class PowerCut(_OnDisks, KillFault):
             self._affected.append(node)
             target.kill(node, host=True)
 
+        self._unreached = _describe_unreached_data(target, nodes)
         losses = {node: describe_loss(target.disk(node).cut(self._surviving_share)) for node in nodes}
         clauses = [f"{node} lost {loss or NOTHING_LOST}" for node, loss in losses.items()]
         effect = self._describe_effect(nodes, "power cut of ", f": {'; '.join(clauses)}")
         return replace(effect, lost_data=tuple((node, loss) for node, loss in losses.items() if loss))
 
+    def receipt(self, target: Target) -> Receipt:
+        """Return the receipt of the kill, which is inconclusive if the server keeps its data elsewhere."""
+        return Receipt("inconclusive", self._unreached) if self._unreached else super().receipt(target)
+
 
 class BriefPowerCut(Restart, PowerCut):
     """Kills nodes, removes their unsynced data, and restarts them immediately."""
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return the receipt of the restart, which is inconclusive if the server keeps its data elsewhere."""
+        return Receipt("inconclusive", self._unreached) if self._unreached else super().receipt(target)
+
+
+def _describe_unreached_data(target: Target, nodes: Sequence[str]) -> str:
+    """Return why a power cut of these dead nodes tests nothing of what the system promises, or an empty text."""
+    if POWER_CUT not in hooks(target.adapter).survives:
+        return ""
+    is_described = isinstance(target.adapter, DescribedByFile)
+    if any(has_data(target.disk(node).backing, are_values_marked=is_described) for node in nodes):
+        return ""
+
+    missing = "no value that was written" if is_described else "no data"
+    folder = "{data}" if is_described else "the folder NodeCommand.data"
+    return (
+        f"it could not reach the server's data, because the data folder of {', '.join(nodes)} has {missing} "
+        f"(let the server keep its log in {folder})"
+    )
 
 
 def describe_loss(receipt: dict[str, Any]) -> str:

@@ -8,6 +8,7 @@ decides.
 from __future__ import annotations
 
 import contextlib
+import math
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -22,7 +23,16 @@ from raftmon.adapters.capabilities import Learners, Members
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.run.cluster.acts import note_act
 from raftmon.driver.run.cluster.members import ASK_S, VOTER, node_of_member, read_roles
-from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
+from raftmon.driver.run.faults.base import (
+    Effect,
+    OnNodes,
+    Receipt,
+    Target,
+    Unavailable,
+    need_leader,
+    planned_length_s,
+    select,
+)
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host
 from raftmon.setup.util.events import MemberChanged
@@ -30,6 +40,8 @@ from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.waiting import until
 
+MEMBER_FAULTS = ("member-add", "member-remove", "member-replace")
+"""The names of ``MemberFault`` in the catalogue."""
 _REJOIN_S = 80.0
 """How long it may take until one node has left, joined and got its vote."""
 _PROMOTE_S = 40.0
@@ -60,7 +72,6 @@ class MemberFault(OnNodes):
 
     def start(self, target: Target, random: Random) -> Effect:
         """Remove the selected member, add a spare host, or replace a member by removing and adding it."""
-        members = MemberChanges(target)
         running = target.alive()
         spares = (host.name for host in target.topology.spares if host.name not in running)
         node = select(self._selector, target, random)[0] if self._leaves else next(spares, None)
@@ -68,12 +79,14 @@ class MemberFault(OnNodes):
             raise Unavailable("every spare host is in use")
         self._node = node
 
+        # A change that began after the fault's end would miss what the schedule combines it with.
+        timely = MemberChanges(target, refused_s=planned_length_s.get())
         if self._leaves:
-            members.remove(node)
+            timely.remove(node)
             self._is_member = False
         if self._joins:
             try:
-                members.add(node)
+                (MemberChanges(target) if self._leaves else timely).add(node)  # a removed member must come back
             except Unavailable as why:
                 if not self._leaves:
                     raise
@@ -168,10 +181,14 @@ PAUSE_S = 0.25
 
 
 class MemberChanges:
-    """Changes the members of one cluster. Each method raises Unavailable if the system refuses."""
+    """Changes the members of one cluster. Each method raises Unavailable if the system refuses.
 
-    def __init__(self, target: Target) -> None:
+    ``refused_s`` shortens the time for which a refused request is repeated.
+    """
+
+    def __init__(self, target: Target, *, refused_s: float = math.inf) -> None:
         self._target = target
+        self._refused_s = refused_s
         self._unstarted: dict[str, set[str]] = target.unstarted_members
         self._roles: dict[str, str] = target.member_roles
 
@@ -279,15 +296,22 @@ class MemberChanges:
             limit_s=CHANGE_S if timeout_s is None else timeout_s,
             why="the system refused to change its members",
             happened=lambda: done(self.names(but=change.node)),
+            refused_s=self._refused_s if timeout_s is None else math.inf,  # a node is refused while it catches up
         )
         self._roles[change.node] = change.role
         time_ns = note_act(max(requests_ns, default=None))  # the earlier ones had no effect
         self._target.log.record(msgspec.structs.replace(change, time_ns=time_ns))
 
 
-def _retry(ask: Callable[[], Any], limit_s: float, why: str, happened: Callable[[], bool] = lambda: False) -> Any:
+def _retry(
+    ask: Callable[[], Any],
+    limit_s: float,
+    why: str,
+    happened: Callable[[], bool] = lambda: False,
+    refused_s: float = math.inf,
+) -> Any:
     """Repeat a request until it succeeds, or ``happened`` after an unknown outcome. Raises Unavailable with ``why``."""
-    deadline = time.monotonic() + limit_s
+    began_s = time.monotonic()
     while True:
         try:
             return ask()
@@ -295,6 +319,9 @@ def _retry(ask: Callable[[], Any], limit_s: float, why: str, happened: Callable[
             may_have_happened = not isinstance(error, Definite)
             if may_have_happened and happened():
                 return None
-            if time.monotonic() > deadline:
+            waited_s = time.monotonic() - began_s
+            if not may_have_happened and waited_s + PAUSE_S > refused_s:
+                raise Unavailable(f"{why} until the fault's end: {error}") from error
+            if waited_s > limit_s:
                 raise Unavailable(f"{why}: {error}") from error
             time.sleep(PAUSE_S)

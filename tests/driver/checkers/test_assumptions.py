@@ -66,9 +66,9 @@ def test_a_sound_history_breaks_none(tmp_path):
             [event(0, "invoke", "write", 1, 1), event(0, "fail", "write", 1, 2, error="no leader")],
             None,
             SUCCEEDED,
-            "none of its 1 operations did, so the system's data is unknown; the first error: no leader",
+            "its only operation did not, so the system's data is unknown; the first error: no leader",
         ),
-        ([event(0, "invoke", "write", 1, 1)], None, SUCCEEDED, "none of its 1 operations did"),
+        ([event(0, "invoke", "write", 1, 1)], None, SUCCEEDED, "record an operation that succeeds too"),
     ],
     ids=[
         "nothing done",

@@ -28,7 +28,7 @@ def test_transactions_of_three_brokers_are_valid_and_read_on_the_wire(tmp_path: 
 
 @pytest.mark.servers
 def test_a_controller_is_replaced_while_clients_work(tmp_path: Path) -> None:
-    words = ["run", "--system", "kafka", "--workload", "log", "--rate", 50, "--fault", "member-replace@1s..2s"]
+    words = ["run", "--system", "kafka", "--workload", "log", "--rate", 50, "--fault", "member-replace@1s..4s"]
     for _ in attempts(3, "Kafka 4.1.1 ended a leader that got the late response of a removed controller"):
         done = raftmon(*words, "--duration", 4, "--start-timeout", "3m", cwd=tmp_path, timeout=600)
         logs = [path.read_text() for path in (tmp_path / "store" / "latest" / "nodes").glob("*/stdout.log")]

@@ -96,6 +96,20 @@ def test_a_fault_that_outlasts_the_work_is_announced_healed_and_recorded(simulat
     assert [fault.name for fault in facts.faults] == ["kill-leader"]
 
 
+@pytest.mark.parametrize(
+    ("faults", "waits"),
+    [("member-remove@0.2s..0.4s", True), ("member-remove@0.6s..0.8s", False), ("kill-n1@0s..", False)],
+)
+def test_the_work_begins_so_late_that_a_new_cluster_accepts_a_change_of_members(
+    simulated_run, simulation, faults, waits
+):
+    simulation.system.members_fixed_s = 0.5
+    simulation.system.members = simulation.system.add_member = simulation.system.remove_member = lambda *_: {}
+    simulated_run.execute(faults=faults)
+
+    assert ("waiting until the members can be changed" in simulated_run.steps) == waits
+
+
 def test_the_end_mentions_decoding_if_messages_are_recorded(simulated_run):
     simulated_run.at["final reads"] = lambda: (simulated_run.folder.path / "messages.sqlite").touch()
 

@@ -127,6 +127,24 @@ def test_logs(cluster):
         cluster.log("follower")
     cluster.log("leader")
 """
+NO_SERVICE = """
+from raftmon.testing import under_load
+
+def test_no_majority(cluster, clients):
+    with cluster.kill("majority"):
+        stats = clients.work(1, rate=30, at_least=0, op_timeout_s=0.5)
+    assert stats.ok == 0 < stats.fail + stats.info
+
+def test_ring_of_three(cluster, clients):
+    with under_load(cluster, clients) as load:
+        load.outlast("majority-ring")
+"""
+
+
+def test_clients_begin_without_a_majority_and_a_fault_that_does_not_apply_is_not_set_up(tmp_path):
+    output = run_project(tmp_path, NO_SERVICE).stdout
+    assert "1 failed, 1 passed" in output, output
+    assert "the fault majority-ring does not apply" in output
 
 
 def find_warnings(output):
@@ -139,11 +157,11 @@ def test_what_met_nothing_is_reported_at_its_line_and_a_forgotten_with_fails(tmp
     assert "8 failed, 7 passed, 4 warnings" in output, output
 
     for test, reason in {
-        "typo": "matched nothing: no message that reached it met the condition",
+        "typo": "matched nothing: no message that reached it met the condition.*optional=True",
         "trigger_that_never_fires": "never began: it waited for the trigger 'when MsgSnap'",
         "fault_that_meets_nothing": "lose-messages showed no effect",
         "pause_of_nothing": "was given no node\n.*nothing was running on c1",
-        "last": "rule idle matched nothing",
+        "last": "rule idle matched nothing.*end its line with optional",
     }.items():
         assert re.search(rf"_ test_{test} _+\nnot set up: test_theirs.py:\d+: .*{reason}", output), output
 

@@ -85,6 +85,7 @@ class Request(NamedTuple):
     is_failed_cas: bool = False
     is_final_read: bool = False
     is_local_refusal: bool = False
+    is_local_read: bool = False  # it needs no quorum, and so counts only for its node
 
     @property
     def is_served(self) -> bool:
@@ -129,8 +130,10 @@ class Evidence:
         return pauses + [self.convert(each["time_ns"], each["time_ns"] + each["length_ns"]) for each in stalls]
 
     def select_node(self, node: str | None) -> Evidence:
-        """Return the evidence with the requests to one node, or to all."""
-        return replace(self, requests=[each for each in self.requests if node in (None, each.node)])
+        """Return the evidence with the requests to one node, or with those that need the cluster."""
+        if node is None:
+            return replace(self, requests=[each for each in self.requests if not each.is_local_read])
+        return replace(self, requests=[each for each in self.requests if each.node == node])
 
     def convert(self, start_ns: int, stop_ns: int | None) -> Period:
         """Return a period of the run's clock in seconds. Without ``stop_ns`` it has no end."""
@@ -291,9 +294,16 @@ def _read_requests(path: Path, began_ns: int) -> Iterator[Request]:
             call["f"] == "read",
             (call["f"], event["type"]) == ("cas", "fail"),
             call["process"] in LAST_READS,
+            is_local_read=call["f"] == "read-local",
         )
     for call in calls.values():
-        yield Request(call.get("node", ""), _convert(began_ns, call["time_ns"], None), "info", is_answered=False)
+        yield Request(
+            call.get("node", ""),
+            _convert(began_ns, call["time_ns"], None),
+            "info",
+            is_answered=False,
+            is_local_read=call["f"] == "read-local",
+        )
 
 
 def _read_overloads(log: Path) -> Iterator[float]:

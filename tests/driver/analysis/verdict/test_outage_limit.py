@@ -70,6 +70,21 @@ def test_clients_of_one_node_cannot_accuse_the_cluster():
     assert compare_with_limit([make_outage((PhaseKind.FAULT, 5), only_asked="n2")], 3).valid is Valid.UNKNOWN
 
 
+def test_an_outage_that_has_not_ended_cannot_keep_the_limit():
+    ended = make_outage((PhaseKind.ELECTION, 2.5))
+    assert compare_with_limit([ended], 3).valid is Valid.YES
+    result = compare_with_limit([ended, make_outage((PhaseKind.ELECTION, 1), at_least=True)], 3)
+    assert result.valid is Valid.UNKNOWN
+    assert "--duration" in result.remedy
+
+
+@pytest.mark.parametrize("doubt", [{"cut_off_hosts": ("c1",)}, {"only_asked": "n2"}])
+def test_a_doubtful_outage_does_not_hide_a_certain_one(doubt):
+    outages = [make_outage((PhaseKind.FAULT, 8), **doubt), make_outage((PhaseKind.ELECTION, 7))]
+    result = compare_with_limit(outages, 3)
+    assert (result.valid, result.details["counted_ms"]) == (Valid.NO, 7000)
+
+
 @pytest.fixture
 def run(tmp_path, monkeypatch):
     """A valid run with a limit of 1 s. Its messages are not compared with its history, whose times the tests change."""
@@ -115,6 +130,27 @@ def test_a_longer_outage_fails_the_run_and_does_not_accuse_its_history(run):
     assert check_again(run.folder.path) == (Valid.NO, ["outage-limit"])
     (explanation,) = explain_run(Recording(run.folder))
     assert "says nothing about the data" in explanation.blame
+
+
+@pytest.mark.parametrize(
+    ("f", "reads", "verdict"),
+    [("read", "linearizable", Valid.YES), ("read", "local", Valid.NO), ("read-local", "linearizable", Valid.NO)],
+)
+def test_a_read_without_a_quorum_ends_no_outage(run, f, reads, verdict):
+    def add_reads(events):
+        for event in events:
+            if event["f"] == "read":  # the call that waits must need a quorum in each case
+                event["f"] = "read-at"
+        for number in range(10):
+            time_ns = run.facts.began_ns + round((0.3 + number / 6) * SECOND_NS)
+            read = {"process": 999, "f": f, "key": "other", "value": None, "node": "n1"}
+            events.append({"index": 10**6 + 2 * number, "time_ns": time_ns, "type": "invoke", **read})
+            events.append({"index": 10**6 + 2 * number + 1, "time_ns": time_ns + 1000, "type": "ok", **read})
+
+    hold_answers(run)
+    run.edit("history.jsonl", add_reads)
+    run.edit("config.json", lambda config: config.update(reads=reads))
+    assert run.judge().checkers["outage-limit"].valid is verdict
 
 
 def test_disturbed_times_decide_nothing(run, monkeypatch):

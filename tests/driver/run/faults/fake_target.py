@@ -94,6 +94,7 @@ class FakeDisk:
     def __init__(self, name: str, log: list[str]) -> None:
         self.name, self.log, self.behaviour = name, log, DiskBehaviour()
         self.calls = 0
+        self.backing = Path(__file__).parent  # any folder with files
 
     def cut(self, how: CutShare) -> dict[str, Any]:
         self.log.append(f"cut {self.name} keep {how.keep:g} torn {how.torn:g}")

@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 import pytest
 
-from raftmon.adapters.base import Indefinite
+from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.run.faults.base import Background, Effect, Receipt
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultWorkers
@@ -247,6 +247,18 @@ def test_a_fault_that_waits_for_a_leader_does_nothing_once_the_run_is_over(tmp_p
     crew.end(30)
     assert (target.log, crew.records[0].unavailable) == ([], "the run ended before a leader was found")
     assert crew.records[0].lacked_leader
+
+
+@pytest.mark.parametrize("name", ["member-add", "member-remove", "member-replace"])
+@pytest.mark.parametrize("is_named", [True, False])
+def test_a_named_change_of_members_is_not_repeated_beyond_its_end(tmp_path: Path, name, is_named):
+    target = FakeTarget()
+    target.with_system(tmp_path).refusals = [Definite("unhealthy cluster")]
+    crew = workers(tmp_path, target, [PlannedFault(name, 0.0, 0.01, is_named=is_named)])
+    crew.begin(time.monotonic_ns())
+    join(crew)
+    refusal = "the system refused to change its members until the fault's end: unhealthy cluster"
+    assert crew.records[0].unavailable == (refusal if is_named else None)
 
 
 def test_a_fault_that_has_acted_finishes_although_the_run_is_over(tmp_path: Path):

@@ -18,6 +18,7 @@ def check_headline(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
     if len(outputs.results["outages"]) == 1 and is_injected and "raftmon injected" not in headline:
         yield Mistake("the headline does not name the fault behind the outage", headline)
 
+    evidence = evidence.select_node(None)
     client_faults = [act.period for act in evidence.acts if act.effect & Effect.CLIENTS]
     outages = [
         silence

@@ -22,7 +22,7 @@ _LOOK_S = 1.5  # between two looks at the processes, on a busy machine
 
 
 def check_periods(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
-    yield from _check_outages(evidence, outputs.results["outages"])
+    yield from _check_outages(evidence.select_node(None), outputs.results["outages"])
     yield from _check_node_outages(evidence, outputs)
     yield from check_backoffs(evidence, [*outputs.results["outages"], *outputs.results.get("node_outages", [])])
     yield from _check_service(evidence, outputs.results["checkers"]["availability"]["details"])
