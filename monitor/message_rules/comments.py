@@ -45,7 +45,7 @@ class FieldChange(NamedTuple):
 def describe(action: str, head: MessageHead, changes: Sequence[FieldChange] = (), rule: str = "") -> str:
     """Return the comment for one edit, such as ``drop MsgApp term 3 index 17``. ``?`` is a field missing in the header.
 
-    ``changes`` of a rewrite follow the index, as in ``(commit 17 -> 0)``. Then come its ``rule`` and the position.
+    ``changes`` of a rewrite follow the index, as in ``(commit 17 -> 0)``. Then come the ``rule`` and the position.
     """
     term = "?" if head.term is None else head.term
     index = "?" if head.index is None else head.index

@@ -10,7 +10,7 @@ from raftmon.monitor.raft.fields import MESSAGE_FIELDS, expand_values
 from raftmon.monitor.raft.message import ALL_KINDS, MessageHead
 from raftmon.monitor.rules.actions.kinds import Forge, MessageCall, RewriteMessage
 from raftmon.monitor.rules.conditions import AllOf, AnyOf, Match, Not
-from raftmon.monitor.rules.conditions.messages import KindIs, TextField, fields_read, head_test
+from raftmon.monitor.rules.conditions.messages import AnyMessage, KindIs, TextField, fields_read, head_test
 from raftmon.monitor.rules.rule import Rule
 
 KINDS_WITH_WRITES = frozenset({"MsgApp", "MsgProp"})
@@ -60,7 +60,7 @@ def _compile_certainty(result: bool, match: Match) -> Callable[[Beginning], bool
         return lambda beginning: combine(part(beginning) for part in parts)
 
     fields = fields_read(match)
-    if not fields and not isinstance(match, KindIs):
+    if not fields and not isinstance(match, KindIs | AnyMessage):
         return lambda _beginning: False
     test = head_test(match)
     return lambda beginning: fields <= beginning.final and test(beginning.head) == result

@@ -4,8 +4,8 @@ A comment has two parts. The first line is the monitor's, and lists its steps, s
 If a user's function returned a ``Verdict``, its comment follows on the next lines, and is never interpreted. A capture
 stores the two parts as two comments of the packet.
 
-A rewrite and a forged message name their rule, as in ``by r1``, because the receiver's reaction is blamed on it. A
-step on a message ends with the message's position, as in ``at 2380>41234:77``.
+A step on a message names its rule, as in ``by r1``, and ends with the message's position, as in ``at 2380>41234:77``.
+Steps on the packet are followed by the names of their rules, as in ``delay 5.000 ms, duplicate x1, by rules r1+r2``.
 The line may also report deliveries by the monitor, which have nothing to do with the packet.
 
 Older recordings have a user's comment in place of the monitor's line. A step therefore counts only in the monitor's
@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import functools
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import NamedTuple
 from urllib.parse import quote, unquote
@@ -101,6 +101,7 @@ _EDIT = re.compile(
     r" term (?P<term>\d{1,20}|\?) index (?P<index>\d{1,20}|\?)(?: \([^)]*\))?)(?: #(?P<ordinal>\d{1,9}))?"
     rf"{_BY_RULE}(?: at {_POSITION})?"
 )
+_PACKET_RULES = re.compile(r"by rules? (?P<rules>\S+)")
 _PACKET_STEPS = {
     RuleEffect.DROP_PACKET: re.compile(r"drop|reject|loss|loss burst|rate: queue full"),
     # Older recordings do not say what a "user verdict" did, so it may have changed anything.
@@ -155,8 +156,9 @@ class TreatmentStep:
     """One thing that the monitor did. ``text`` is for display.
 
     The step of a message rule has its message's ``position``, ``kind``, ``term`` and ``index`` (None: not in its
-    header). Older recordings have no position, but an ``ordinal`` among the equal messages of the packet. Only
-    a rewrite has a ``rule``.
+    header). Older recordings have no position, but an ``ordinal`` among the equal messages of the packet.
+
+    ``rule`` names the rule that acted, or several, joined by ``+``. Older recordings have it only for a rewrite.
 
     A step on the packet has no ``kind``. ``splices`` is whether a splicer changed the packet.
     ``delay_ms`` is the time for which the step delayed the packet. ``rejects`` is whether it answered with a reset.
@@ -234,7 +236,17 @@ def describe_delay(delay_ns: int, cause: str = "") -> str:
 
 def name_rule(rule: str) -> str:
     """Return the words by which a step names its rule, if it has one. A comma or a space would end the name."""
-    return f" by {quote(rule, errors='replace')}" if rule else ""
+    return f" by {quote(rule, safe=':', errors='replace')}" if rule else ""
+
+
+def name_packet_rules(steps: str, rules: str) -> str:
+    """Return steps on a packet, followed by the names of their ``rules``, which are joined by ``+``."""
+    return f"{steps}, {_write_packet_rules(rules)}" if steps and rules else steps
+
+
+@functools.lru_cache(maxsize=1024)
+def _write_packet_rules(rules: str) -> str:
+    return f"by rule{'s' if '+' in rules else ''} {quote(rules, safe='+:', errors='replace')}"
 
 
 def has_too_many_steps(comment: str) -> bool:
@@ -251,11 +263,13 @@ def join_comment(steps: str, user_comment: str) -> str:
 def parse_treatment(comment: str) -> Treatment:
     """Return what a packet's comment, or the column ``verdict`` of an older database, says that the monitor did."""
     monitors_line, _, user_comment = comment.partition("\n")
-    steps = []
+    steps: list[TreatmentStep] = []
     reports = []
     for part in monitors_line.split(", "):
         if report := _REPORT.match(part):
             reports.append(_parse_report(report))
+        elif named := _PACKET_RULES.fullmatch(_EXPORTED_MESSAGES.sub("", part)):
+            steps = [step if step.kind or step.rule else replace(step, rule=unquote(named["rules"])) for step in steps]
         elif part not in ("", SAME, UNCHANGED):
             steps.append(_parse_step(part))
     return Treatment(tuple(steps), user_comment, tuple(reports))

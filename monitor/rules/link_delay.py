@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from raftmon.monitor.packets.view import TCP, PacketView
-from raftmon.monitor.raft.treatment import WAITS_ITS_TURN, describe_delay
+from raftmon.monitor.raft.treatment import WAITS_ITS_TURN, describe_delay, name_packet_rules
 from raftmon.monitor.rules.actions.decision import Order
 from raftmon.monitor.rules.actions.effects import draw_delay_ns
 from raftmon.monitor.rules.actions.kinds import Delay
@@ -44,7 +44,8 @@ class LinkDelay:
             action = gate.rule.action
             assert isinstance(action, Delay)
             mean_ns = round(action.ms * 1e6)
-            self._rules.append((gate, test, action, mean_ns, describe_delay(mean_ns)))
+            step = name_packet_rules(describe_delay(mean_ns), gate.recorded_name)
+            self._rules.append((gate, test, action, mean_ns, step))
 
     def schedule(self, data: bytes, now_ns: int) -> tuple[int, str]:
         """Return when an IPv4 packet without options leaves (0: immediately), and its comment."""
@@ -57,7 +58,7 @@ class LinkDelay:
                 continue
             if action.jitter_ms:
                 delay_ns = draw_delay_ns(action, gate.rng, gate.drawn)
-                step = describe_delay(delay_ns)
+                step = name_packet_rules(describe_delay(delay_ns), gate.recorded_name)
             due_ns += delay_ns
             comment = f"{comment}, {step}" if comment else step
             gate.counters.packets += 1

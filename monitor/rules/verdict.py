@@ -34,10 +34,11 @@ class Verdict:
     when it has ended or was abandoned. Without copies, the packet is dropped immediately. To hold or drop later packets
     too, a rule returns the same Task until ``task.ended``.
 
-    The monitor sets the last four fields itself. ``steps`` is the monitor's own description of what your function's
+    The monitor sets the last five fields itself. ``steps`` is the monitor's own description of what your function's
     verdict does. Checks rely on ``steps``, never on your ``comment``. ``later`` is like ``inject``, but holds the
     packets that message rules derive from a held packet. ``absorbed`` means that the packet was meant for the monitor.
     ``waits`` means that it waits for the rest of a message, and takes the function that ends this wait.
+    ``packet_rules`` names the packet rules that acted, as the recording shows them.
     """
 
     copies: tuple[Copy, ...]
@@ -50,6 +51,7 @@ class Verdict:
     later: tuple[Copy, ...] = field(default=(), repr=False, kw_only=True)
     absorbed: bool = field(default=False, repr=False, kw_only=True)
     waits: Callable[[Callable[[bool, int], None]], None] | None = field(default=None, repr=False, kw_only=True)
+    packet_rules: str = field(default="", compare=False, repr=False, kw_only=True)
 
 
 class PlainWait(Verdict):

@@ -83,7 +83,7 @@ EXPECTATIONS = {
         Expectation("by_size.py", r"by_size: was called for \S+ packets, acted on [1-9]"),
         Expectation("ctl add", replaced_by="true"),  # test_manual_commands.py has a live run for it
         Expectation("drop_k1.py", r"drop_k1: was called for \S+ messages, acted on [1-9]"),
-        Expectation("key = k1 or reject", r"\[drop MsgApp term \d+ index \d+\], lost"),
+        Expectation("key = k1 or reject", r"\[drop MsgApp term \d+ index \d+,\s+rule drop_k1\],\s+lost"),
         Expectation("kill_once.py", "n1 killed by rule kill_once"),
         Expectation("messages --rules", "rule drop_k1 would act on [1-9]"),
     ],

@@ -6,11 +6,13 @@ import contextlib
 import gzip
 import json
 import shutil
+import sqlite3
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+from raftmon.driver.analysis.report.message_list import pack_messages
 from raftmon.driver.cli import main
 from raftmon.driver.search.corpus import Corpus
 from raftmon.driver.search.faults.generator import Schedule
@@ -18,7 +20,10 @@ from raftmon.driver.storage.index import select_runs
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import find_run
 from raftmon.driver.trials.ledger import Ledger
+from raftmon.monitor.raft.database.query import Filter, select_messages
 from raftmon.monitor.raft.database.store import open_store
+from raftmon.setup.util.grouping import group_pairs
+from tests.driver.analysis.report.failover import unpack_column
 from tests.stored.samples import RELEASES, list_stored, unpacked
 
 pytestmark = pytest.mark.extended
@@ -102,6 +107,32 @@ def test_the_kept_messages_of_format_4_name_the_rules_that_changed_them(tmp_path
     assert messages.execute("SELECT count(*) FROM messages").fetchone()[0] == 917
     assert dict(messages.execute("SELECT message, rule FROM rewrites").fetchall()) == {505: "r1", 506: "r3"}
     assert dict(messages.execute("SELECT kind, rule FROM forged").fetchall()) == {"MsgTimeoutNow": "r2"}
+    assert [row["id"] for row in select_messages(messages, Filter("rule in (r1, r3)"))] == [505, 506]
+
+
+@pytest.mark.parametrize("number", [3, 4, 5])
+def test_the_page_has_every_stored_copy_of_an_entry(tmp_path: Path, number: int) -> None:
+    path = tmp_path / "messages.sqlite"
+    path.write_bytes(
+        gzip.decompress((Path(__file__).with_name("formats") / f"messages-{number}.sqlite.gz").read_bytes())
+    )
+    packed = pack_messages(Recording.open(path), 0)
+    keys = group_pairs(zip(*(unpack_column(packed["entries"], name) for name in ("entry", "key")), strict=True))
+    runs = zip(*(unpack_column(packed["runs"], name) for name in ("message", "first_entry", "last_entry")), strict=True)
+
+    shown = [(message, key) for message, first, last in runs for entry in range(first, last + 1) for key in keys[entry]]
+    with contextlib.closing(sqlite3.connect(path)) as stored:
+        assert shown == stored.execute("SELECT message, key FROM entries ORDER BY message, position, part").fetchall()
+    assert len(shown) > 50
+
+
+def test_the_kept_messages_of_format_5_have_each_rule_and_each_copy(tmp_path: Path) -> None:
+    path = tmp_path / "messages.sqlite"
+    path.write_bytes(gzip.decompress((Path(__file__).with_name("formats") / "messages-5.sqlite.gz").read_bytes()))
+    messages = Recording.open(path).messages
+    by_rule = dict(messages.execute("SELECT rules, count(*) FROM messages GROUP BY 1").fetchall())
+    assert by_rule == {None: 528, "r1": 20, "r2": 1, "r3": 11}
+    assert len(list(select_messages(messages, Filter("rule = r1 and op = noop")))) == 20
 
 
 @pytest.mark.parametrize("number", [2, 3, 4, 5, 6])

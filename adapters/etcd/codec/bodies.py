@@ -38,6 +38,7 @@ _FORWARDED_TYPES = tuple(map(KINDS.index, ("MsgProp", "MsgReadIndex", "MsgTransf
 _U64_BYTES = 8
 
 # The types of frames in the msgapp stream
+_HEARTBEAT_TYPE = 8
 _HEARTBEAT_FRAME = 0
 _APP_ENTRIES_FRAME = 1
 _FULL_MESSAGE_FRAME = 2
@@ -275,7 +276,10 @@ class MsgAppStream(Frames):
         # The AppEntries frames that follow omit term and index, and continue from these.
         self.term = message.term
         self.index = message.entries[-1].index if message.entries else message.index
-        self.emit(message, data, start, stop, first, mark)
+        if message.sender or message.type != _HEARTBEAT_TYPE:
+            self.emit(message, data, start, stop, first, mark)
+        else:  # the monitor puts such a one in the place of a removed entry
+            self.out.link_heartbeats["msgapp"] += 1
         return stop
 
     def _read_app_entries(self, data: bytes, start: int, end: int, first: int, mark: int) -> int:

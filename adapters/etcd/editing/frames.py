@@ -105,9 +105,9 @@ def write_app_entries(raw: bytes) -> bytes:
 def write_full_message(raw: bytes, term: int, index: int) -> bytes:
     """Return frames for the msgapp stream that deliver a message, and leave the decoder at this term and index.
 
-    The decoder takes both from each full message, so a second one follows. It has a local type, which Raft ignores.
+    The decoder takes both from each full message, so a second one follows. It is a link heartbeat, which etcd discards.
     """
-    position = write_fields([(_TYPE, KINDS.index("MsgBeat")), (_TERM, term), (_INDEX, index)])
+    position = write_fields([(_TYPE, KINDS.index("MsgHeartbeat")), (_TERM, term), (_INDEX, index)])
     return b"".join(bytes([FULL_MESSAGE]) + write_frame(message) for message in (raw, position))
 
 

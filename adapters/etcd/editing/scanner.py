@@ -1,12 +1,13 @@
 """Finds the messages in one body of etcd's peer protocol as it passes, and the edits that make a message ineffective.
 
 Sans-I/O. A message is decided at its header, unless a rule needs all of it. The edits preserve all lengths, and
-``node.Step`` ignores the result:
+the receiver ignores the result:
 
 - a complete message (``message``, ``pipeline``, ``snapshot``, msgapp's frame 02) gets type 1, MsgBeat, which is local;
 - msgapp's AppEntries without entries becomes 17 zero bytes, which are 17 link heartbeats;
-- in AppEntries with entries, header and commit become zeros, and each entry a MsgBeat with the entry's term and index,
-  and the rest of the entry as its context;
+- in AppEntries with entries, header and commit become zeros, and each entry a heartbeat from and to member 0, with
+  the entry's term and index, and the rest of the entry as its context. The stream's reader takes that for a link
+  heartbeat. Of any other message to member 0, etcd would warn in its log;
 - a snapshot that is delivered later gets an old term instead, so that its receiver reads the database to its end.
 """
 
@@ -32,6 +33,7 @@ PEEK = 160
 """The number of bytes of a message that are needed to decide it (fewer if it is shorter)."""
 
 _ENTRY_PEEK = 48
+_SHORT_ENTRY_BYTES = 32  # every longer entry has room for its disguise
 _MIN_ENTRY_BYTES = 4  # a term and an index
 _MAX_NESTING = 16
 _MAX_COLLECTED = 2 * MAX_FRAME
@@ -41,7 +43,6 @@ _U64_BYTES = 8
 _PREFIX_BYTES = 9  # of a frame of msgapp: its type, then a size or the count of its entries
 _EMPTY_APPEND_BYTES = 17  # the prefix, and the commit index
 _FIRST_ENTRY_OFFSET = 17  # the prefix, and the entry's size
-_MAX_VARINT_BYTES = 10
 
 # Parts of raftpb.Message
 _TYPE_TAG = 0x08
@@ -50,6 +51,7 @@ _ENTRIES_FIELD = 7
 _REJECT_FIELD = 10
 _CONTEXT_FIELD = 12
 _MSG_BEAT = b"\x01"  # a local type, which Raft ignores in messages from the network
+_MSG_HEARTBEAT = b"\x08"
 _WIRE_TYPE_MASK = 7  # a protobuf tag is the field's number, followed by three bits for its wire type
 _VARINT_OR_BYTES = (0, 2)  # wire types
 _NORMAL_ENTRY = 0
@@ -400,18 +402,25 @@ class MessageScanner:
 
         If the append is being removed (``cutting``), overwrite them with frames that the receiver ignores.
         """
-        for _ in range(count):
+        covers_commit = False
+        for remaining in range(count, 0, -1):
             yield from self._wait(_U64_BYTES)
             (size,) = _U64.unpack_from(self._buffer)
             if size > MAX_FRAME or size < _MIN_ENTRY_BYTES:
                 raise Malformed(f"an entry of {size} bytes")
             if self.cutting:
-                yield from self._wait(_U64_BYTES + min(size, _ENTRY_PEEK))
-                self._patch(0, disguised_entry(size, bytes(self._buffer[_U64_BYTES : _U64_BYTES + size])))
+                # Only the last entry must set the decoder's state. If it is short, it takes the commit's bytes too.
+                covers_commit = remaining == 1 and size <= _SHORT_ENTRY_BYTES
+                room = size + _U64_BYTES if covers_commit else size
+                yield from self._wait(_U64_BYTES + min(room, _ENTRY_PEEK))
+                if size > _SHORT_ENTRY_BYTES or covers_commit:
+                    self._patch(0, disguised_entry(room, bytes(self._buffer[_U64_BYTES : _U64_BYTES + size])))
+                else:
+                    self._patch(0, bytes(_U64_BYTES + size))
             yield from self._pass(_U64_BYTES + size)
 
         yield from self._wait(_U64_BYTES)  # the commit index
-        if self.cutting:
+        if self.cutting and not covers_commit:
             self._patch(0, bytes(_U64_BYTES))
         self._consume(_U64_BYTES)
         self.cutting = False
@@ -559,9 +568,8 @@ def _close_truncated(data: bytes, message_type: str, depth: int = 0) -> bytes:
 def disguised_entry(size: int, entry: bytes) -> bytes:
     """Return the replacement for ``u64 size`` and the beginning of ``entry``: a complete message that is ignored.
 
-    It has a local type, and the same length. The receiver's decoder reaches the same (term, index) as with the entry.
-    The rest of the entry becomes the message's context. Raises Malformed if the entry's type, term and index are
-    incomplete.
+    It is a link heartbeat that fills ``size`` bytes. The receiver's decoder reaches the same (term, index) as with the
+    entry. The rest becomes the message's context. Raises Malformed if the entry's type, term and index are incomplete.
     """
     match = ENTRY_HEAD(entry)
     if match is None:
@@ -569,7 +577,7 @@ def disguised_entry(size: int, entry: bytes) -> bytes:
     term, index = match.groups()
     message_size = size - 1  # the frame's type needs one byte
     framing = bytes([FULL_MESSAGE]) + _U64.pack(message_size)
-    type_field = bytes([_TYPE_TAG]) + _MSG_BEAT
+    type_field = bytes([_TYPE_TAG]) + _MSG_HEARTBEAT
     term_tag = b"\x20"
     index_field = b"\x30" + index
     context_tag = b"\x62"
@@ -580,13 +588,6 @@ def disguised_entry(size: int, entry: bytes) -> bytes:
         context_size = message_size - len(prefix) - width
         if 0 <= context_size < 1 << 7 * width:
             return framing + prefix + write_varint(context_size, width)
-
-    # A tiny entry has no room for a context, so the term's varint is padded instead.
-    term_number = value_of(term)
-    for prefix in (b"", type_field):  # type 0 is also local, and needs no field
-        term_width = message_size - len(prefix) - len(term_tag) - len(index_field)
-        if len(term) <= term_width <= _MAX_VARINT_BYTES:
-            return framing + prefix + term_tag + write_varint(term_number, term_width) + index_field
     raise Malformed(f"an entry of {size} bytes has no room for a disguise")
 
 

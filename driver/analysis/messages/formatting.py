@@ -115,7 +115,8 @@ def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
     if message["group"]:
         parts.append(f"group {message['group']}")
     if message["verdict"]:
-        parts.append(f"[{message['verdict']}]")
+        rules = f", rule {message['rule'].replace('+', ' and ')}" if message["rule"] else ""
+        parts.append(f"[{message['verdict']}{rules}]")
 
     if message["arrival"] == Fate.LOST:
         parts.append("lost")

@@ -41,6 +41,7 @@ from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, SteeredNetwork
 from raftmon.driver.testing.steering.pending import Pending, Proposal
 from raftmon.driver.testing.steering.progress.watch import ProgressWatch
+from raftmon.driver.testing.steering.rule_names import names_rules
 from raftmon.monitor.raft.codecs.by_names.nesting import IDS_PER_TERM
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import RaftmonError
@@ -106,6 +107,7 @@ class TestRaft(SteeredNetwork):
             not_applicable(f"the keys are spread over {len(groups)} Raft groups, and the test needs them in one")
         return choose_group(min(groups, default=None))
 
+    @names_rules
     def settle(self) -> None:
         """Let all messages arrive until the running nodes have equal logs. Set ``nodes``, ``term`` and ``index``."""
         self.allow_all()
@@ -259,6 +261,7 @@ class TestRaft(SteeredNetwork):
     # Elections.
 
     @takes_nodes("raft", "nodes")
+    @names_rules
     def stand(self, *nodes: str) -> list[Message]:
         """Drop all messages until these nodes start elections. Return their requests, which show their last entries."""
         self._silence(*nodes)
@@ -319,6 +322,7 @@ class TestRaft(SteeredNetwork):
         self.only()
 
     @takes_nodes("raft", "node", "others")
+    @names_rules
     def get_ahead(self, node: str, *others: str, terms: int = 2) -> None:
         """Drop all messages, and pause the other nodes until the term of ``node`` exceeds theirs by ``terms``.
 
@@ -332,6 +336,7 @@ class TestRaft(SteeredNetwork):
         self.overtake(node, *others, terms=terms)
 
     @takes_nodes("raft", "node", "others")
+    @names_rules
     def overtake(self, node: str, *others: str, terms: int = 2) -> None:
         """Do ``get_ahead`` in the current step, in which ``node`` must start elections that it cannot win."""
         with self.paused(*others):
@@ -360,6 +365,7 @@ class TestRaft(SteeredNetwork):
                 return
 
     @takes_nodes("raft", "node", "voters")
+    @names_rules
     def elect(self, node: str, *voters: str, also: Sequence[str] = ()) -> int:
         """Make a node the leader by the votes of ``voters`` (default: all), and return its term.
 

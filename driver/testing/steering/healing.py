@@ -94,7 +94,7 @@ class Recovery:
         self._raft.cluster.run.note_final_check(checker.conclude(self._watch.period.began_ns))
 
     def _find_reign(self) -> Reign | None:
-        return find_reign(self._raft.peek("term >= 0"), self._watch.period)
+        return find_reign(self._raft.peek("message"), self._watch.period)
 
     def _has_reached_all(self, reign: Reign) -> bool:
         lagging = reign.list_lagging(reign.last_index)

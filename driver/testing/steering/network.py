@@ -19,19 +19,21 @@ from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable
 from raftmon.driver.testing.steering.advice import suggest_traits
 from raftmon.driver.testing.steering.messages import Message, MessageLog
 from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
+from raftmon.driver.testing.steering.rule_names import RuleNames, names_rules
 from raftmon.monitor.control.client import read_counters
 from raftmon.monitor.fidelity import describe_starvation
 from raftmon.monitor.message_rules.calls import NO_COPIES
 from raftmon.monitor.message_rules.reach import reach_of
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.conformance.rules import Variant
+from raftmon.monitor.raft.filters.parser import ANY_MESSAGE
 from raftmon.monitor.raft.inferences import MessageType
 from raftmon.setup.util import waiting
 
 T = TypeVar("T")
 Where = Callable[[Message], object]
 
-ANY = "(term >= 0 or not term >= 0)"
+ANY = ANY_MESSAGE
 """Matches every message, whatever kinds a codec defines. ``all`` would match packets."""
 
 FOLLOW_STREAMS = "steering: term < 0 drop optional"
@@ -90,6 +92,8 @@ class SteeredNetwork:
         self.step_ns = 0
         self._allowed: tuple[str, ...] = (ANY,)
         self._gate: str | None = None
+        self._gate_call = ""
+        self._rule_names = RuleNames()
         self._unread = 0
         self._initial_rules = {rule["name"] for rule in monitor.rules()}
 
@@ -101,11 +105,14 @@ class SteeredNetwork:
         """Return the current time, for ``after``."""
         return time.monotonic_ns()
 
+    @names_rules
     def only(self, *allowed: str) -> None:
         """Drop every message that matches none of these conditions, until the next call."""
         self.step_ns = self.now()
+        self._gate_call = self._rule_names.call
         self._replace_gate(allowed)
 
+    @names_rules
     def allow_all(self) -> None:
         """Let all messages arrive, except those that are held."""
         self.only(ANY)
@@ -117,16 +124,18 @@ class SteeredNetwork:
                 self.monitor.remove(rule["name"])
         self.allow_all()
 
+    @names_rules
     def intercept(self, condition: str, action: str) -> str:
         """Apply a rule's action to messages, whether ``only`` allows them or not. Return the rule's name."""
         verb = action.partition(" ")[0]
         if reason := self.codec.refuses.get(verb):
             not_applicable(f"{verb} is impossible with {self.codec.name}: {reason}")
 
-        name = self.monitor.add(f"{self._in_group(condition)} {action}")
+        name = self._add_rule(self._rule_names.call, condition, action)
         self._replace_gate(self._allowed)  # rules are evaluated in order, so the gate must be the last
         return name
 
+    @names_rules
     def hold(self, condition: str, count: int | None = None) -> str:
         """Hold the matching messages, or the first ``count`` of them. Return a name for ``release``."""
         return self.intercept(condition, "hold" if count is None else f"hold count {count}")
@@ -315,16 +324,17 @@ class SteeredNetwork:
         hints = suggest_traits(messages, self.traits, self.cluster.inner.restarted(), self.step_ns)
         return "\n".join([obstacle, *hints])
 
-    def _in_group(self, condition: str) -> str:
-        group = f' and group has "{self.group}"' if self.group else ""
-        return f"{ANY} and ({condition}){group}"
+    def _add_rule(self, call: str, condition: str, action: str) -> str:
+        """Add a rule on the group's messages, which is named after a call. An empty condition matches all."""
+        parts = [ANY, condition and f"({condition})", self.group and f'group has "{self.group}"']
+        return self.monitor.add(f'"{self._rule_names.take(call)}": {" and ".join(filter(None, parts))} {action}')
 
     def _replace_gate(self, allowed: tuple[str, ...]) -> None:
         # While both gates exist, only what both allow passes.
         self.has_recovered = False
         previous = self._gate
         forbidden = " and ".join(f"not ({condition})" for condition in allowed)
-        self._gate = self.monitor.add(f"{self._in_group(forbidden or ANY)} drop optional")
+        self._gate = self._add_rule(self._gate_call or "allow_all", forbidden, "drop optional")
         self._allowed = allowed
         if previous is not None:
             self.monitor.remove(previous)

@@ -2,7 +2,7 @@
 
 filter     = and-part ("or" and-part)*
 and-part   = not-part (["and"] not-part)*
-not-part   = "not" not-part | "(" filter ")" | link | kind ["->" hosts] | comparison | flag | "all" | "*"
+not-part   = "not" not-part | "(" filter ")" | link | kind ["->" hosts] | comparison | flag | "message" | "all" | "*"
 link       = hosts ("->" | "<->") hosts | ("from" | "to") hosts            hosts = "*" | name ("," name)*
 comparison = field sign value | field ["not"] ("in" "(" value ("," value)* ")" | "between" value "and" value)
 sign       = "=" | "!=" | "<" | "<=" | ">" | ">=" | "~" | "!~" | "has"
@@ -35,6 +35,9 @@ Hosts = frozenset[str] | None
 
 ROLES = frozenset({"leader", "follower"})
 """Names that can replace those of hosts."""
+
+ANY_MESSAGE = "message"
+"""The word for a message of any kind. A recording has nothing else, but in a rule ``all`` means packets."""
 
 _ANY_CASE = frozenset({"and", "or", "not", "in", "between", "true", "false"})
 """The keywords that can be written in capitals, as in SQL."""
@@ -180,7 +183,7 @@ class FilterParser(Generic[T]):
         """Whether another condition follows without ``and``."""
         if self.at("not", "(") or self._starts_field():
             return True
-        return self._filters_messages and (self.at("all") or self._starts_kind() or self._starts_link())
+        return self._filters_messages and (self.at("all", ANY_MESSAGE) or self._starts_kind() or self._starts_link())
 
     def _starts_field(self) -> bool:
         return self.here.kind == "name" and OTHER_NAMES.get(self.here.text, self.here.text) in self.fields
@@ -208,7 +211,7 @@ class FilterParser(Generic[T]):
                 return self._parse_link()
             if self._starts_kind():
                 return self._parse_kind()
-            if self.accept("all"):
+            if self.accept("all", ANY_MESSAGE):
                 return self._build_link(None, None)
         if self._starts_field():
             return self._parse_field()

@@ -90,6 +90,7 @@ class Decision:
         self.keep_order = True
         self._delay_ns = 0
         self.rules: list[str] = []  # the names of those that acted
+        self.packet_rules = ""  # the recorded names of the packet rules among them, joined by "+"
         self.comments: list[str] = []
         self.duplicates: list[tuple[int, int]] = []  # copies, gap_ns
         self.corrupts: list[Callable[[Decision], None]] = []
@@ -100,6 +101,11 @@ class Decision:
         self.due_ns: int | None = None  # set by ``shape``: when the packet leaves, 0 for immediately
         self.damaged = False  # whether its checksum is wrong, so that its receiver discards it
         self.spliced: tuple[bytes, ...] = ()  # further packets that the message rules made of it, to leave with it
+
+    def add_packet_rule(self, name: str, recorded_name: str) -> None:
+        """Note that a packet rule has acted."""
+        self.rules.append(name)
+        self.packet_rules = f"{self.packet_rules}+{recorded_name}" if self.packet_rules else recorded_name
 
     def lose(self, comment: str) -> Literal[True]:
         """Drop the packet, for the reason in ``comment``. Returns True, as an effect that applied does."""
@@ -215,7 +221,10 @@ class Decision:
         if copies and self.duplicates:
             copies += tuple(self._make_duplicates(due_ns))
         comment = ", ".join(self.comments)
-        verdict = Verdict(copies, "+".join(self.rules), comment, self.inject, self.record, waits=self.waits)
+        rules = "+".join(self.rules)
+        verdict = Verdict(
+            copies, rules, comment, self.inject, self.record, waits=self.waits, packet_rules=self.packet_rules
+        )
 
         if self.verdict is not None:
             verdict = self._complete_users_verdict(self.verdict, verdict)
@@ -251,6 +260,7 @@ class Decision:
             record=record,
             steps=computed.comment,
             later=(),
+            packet_rules=self.packet_rules,
             waits=self.waits,
         )
 

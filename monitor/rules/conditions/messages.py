@@ -24,6 +24,11 @@ class _OfMessages(Match):
 
 
 @dataclass(frozen=True, slots=True)
+class AnyMessage(_OfMessages):
+    """Messages of every kind, also those that a user's codec defines."""
+
+
+@dataclass(frozen=True, slots=True)
 class KindIs(_OfMessages):
     """Messages of one kind."""
 
@@ -76,6 +81,7 @@ def _compile_text(condition: TextField, _connections: object) -> HeadTest:
 
 TESTS.update(
     {
+        AnyMessage: lambda _x, _: lambda _head: True,
         KindIs: lambda x, _: lambda head: head.kind == x.kind,
         Number: _compile_number,
         TextField: _compile_text,

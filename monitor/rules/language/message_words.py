@@ -12,10 +12,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from raftmon.monitor.raft.filters.parser import ANY_MESSAGE
 from raftmon.monitor.raft.message import KINDS, PAPER_NAMES, kinds_named
 from raftmon.monitor.rules.actions.kinds import Action, Forge, Hold, Replay
 from raftmon.monitor.rules.conditions import Match
 from raftmon.monitor.rules.conditions.messages import (
+    AnyMessage,
     KindIs,
     Number,
     TextField,
@@ -76,6 +78,7 @@ def _write_replay(replay: Replay) -> str:
 _NUMBERS = ("term", "log_term", "index", "entries", "commit", "first_index", "last_index", "snapshot")
 
 MESSAGE_CONDITIONS: tuple[RuleWord[Match], ...] = (
+    constant(ANY_MESSAGE, AnyMessage, "every Raft message, whatever its kind"),
     RuleWord(
         "MsgApp, MsgVote, MsgHeartbeat, …",
         "messages of this kind; also AppendEntries, RequestVote, …",

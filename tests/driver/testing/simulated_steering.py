@@ -35,6 +35,7 @@ from tests.driver.testing.simulated_node import ANY_VALUE, KEPT_ENTRIES, TIMEOUT
 _LATENCY_S = 0.002
 _LEAST_SLEEP_S = 0.1  # a coarser poll than the real one, which saves CPU
 _RULE = re.compile(
+    r'(?:"(?P<name>[^"]*)": )?'
     r"(?P<condition>.*) (?P<verb>drop|hold|pause|delay|duplicate)\b ?(?P<argument>n?\d*)\D*(?P<count>\d*)"
 )
 _HOSTS = ("n1", "n2", "n3", "n4", "n5")
@@ -267,8 +268,9 @@ class World:
     # The monitor.
 
     def add(self, line):
-        condition, verb, argument, count = _RULE.fullmatch(line).groups()
-        name = f"r{next(self._numbers)}"
+        own_name, condition, verb, argument, count = _RULE.fullmatch(line).groups()
+        name = own_name or f"r{next(self._numbers)}"
+        assert name not in self.rules_by_name
         self.rules_by_name[name] = SimulatedRule(condition, verb, argument, float(count or "inf"), [])
         return name
 

@@ -166,3 +166,15 @@ def test_messages_has_the_whole_recording_and_a_timeout_says_what_expect_has_sea
     assert window.endswith("since the last only, allow_all, release or elect")
     assert "after=0 would allow: #1 n1->n2 MsgVote" in earlier
     assert [line.split()[0] for line in last] == ["#3", "#4", "#5"]
+
+
+def test_the_fixtures_rules_are_named_after_the_tests_calls():
+    with steer(world := World(3, (), seed=0)) as raft:
+        raft.settle()
+        raft.elect(follower := raft.nodes[1])
+        (gate,) = world.rules_by_name
+        assert gate.startswith(f"elect {follower} #")
+
+        raft.only()
+        assert world.rules_by_name["only"].condition == "message"
+        assert [raft.hold("MsgVote"), raft.hold("MsgApp")] == ["hold", "hold #2"]

@@ -108,3 +108,18 @@ def test_a_rules_file_loses_every_fifth_append_and_nothing_is_gone(cluster, moni
     assert found["hits"] <= found["packets"] / 5
     history.assert_valid()
     history.assert_stores_equal()
+
+
+@pytest.mark.parametrize("action", ["drop", "delay 20ms"])
+def test_an_append_that_a_rule_removes_leaves_no_trace_in_the_receivers_log(cluster, monitor, action):
+    leader = cluster.leader()
+    follower = cluster.others(leader)[0]
+    earlier_log = cluster.log(follower)
+    for number in range(3):  # the first append of a new entry is a frame without sender and receiver
+        key = f"untraced-{action[:4]}{number}"
+        with monitor.rule(f'{leader}->{follower} MsgApp key = "{key}" {action} count 1') as name:
+            cluster.client(leader).write(key, 1)
+            assert eventually(lambda key=key: cluster.client(follower).read(key), "the write at the follower") == 1
+        assert [sent.keys[-1] for sent in cluster.messages(f"rule = {name}")] == [key]
+
+    assert "Raft message" not in cluster.log(follower).removeprefix(earlier_log)

@@ -146,7 +146,7 @@ def test_all_readers_of_a_recording_select_the_same_messages(folder, text):
 @settings(max_examples=100, deadline=None)
 @given(filters([name for name, field in MESSAGE_FIELDS.items() if field.read or name in ("kind", "from", "to")]))
 def test_a_dry_run_selects_the_same_messages(folder, text):
-    results = replay(f"term >= 0 and ({text}) drop optional", folder)
+    results = replay(f"message and ({text}) drop optional", folder)
     assert [result.sample.id for result in results if result.actions] == list_ids(folder, text)
 
 

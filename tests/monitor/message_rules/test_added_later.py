@@ -126,7 +126,8 @@ def test_the_mark_of_a_response_has_the_index_of_a_request_that_passed_earlier()
     verdict, _ = bench.packet(1, 501, 101 + len(FIRST + SECOND), RESPONSE + RESPONSE)
 
     assert (
-        verdict.comment == "delay MsgAppResp term 3 index 4 at 4000>9:501, wait MsgAppResp term 3 index 5 at 4000>9:570"
+        verdict.comment
+        == "delay MsgAppResp term 3 index 4 by r1 at 4000>9:501, wait MsgAppResp term 3 index 5 at 4000>9:570"
     )
 
 
@@ -144,7 +145,7 @@ def test_segments_that_passed_out_of_order_are_read_in_order():
 
     verdict, _ = bench.packet(1, 501, 101 + len(FIRST + SECOND), RESPONSE)
 
-    assert verdict.comment == "delay MsgAppResp term 3 index 4 at 4000>9:501"
+    assert verdict.comment == "delay MsgAppResp term 3 index 4 by r1 at 4000>9:501"
 
 
 def test_a_stream_goes_on_if_the_copy_of_its_last_packet_was_lost():

@@ -70,7 +70,7 @@ def test_a_kill_is_recorded_and_its_message_passes(is_running, comment):
 
     caller, server = Network(STREAMS, "MsgVote kill n2", nodes=SimpleNamespace(act=act)).connect()
 
-    assert caller.send(APPEND + VOTE).comment == comment
+    assert caller.send(APPEND + VOTE).comment == f"{comment}, by rule r1"
     assert signals == [("n2", "r1", START_NS)]
     assert server.read() == APPEND + VOTE
 
@@ -95,7 +95,7 @@ def test_a_function_releases_what_it_holds(release, count):
     assert caller.send(APPEND) is ACCEPT
     transmit(caller, server, VOTE, VOTE)
 
-    assert caller.send(APPEND).comment == f"release {count}"
+    assert caller.send(APPEND).comment == f"release {count}, by rule mine"
     assert server.read() == APPEND + VOTE * count
 
 

@@ -87,7 +87,7 @@ def test_a_vote_is_lost_and_what_surrounds_it_arrives():
     bench = Bench("n1->n2 MsgVoteResp drop")
     verdict, got = bench.say(APPEND + VOTE + APPEND)
     assert got == APPEND + APPEND
-    assert verdict.comment == "drop MsgVoteResp term 3 index 0 at 9>4000:180"
+    assert verdict.comment == "drop MsgVoteResp term 3 index 0 by r1 at 9>4000:180"
     assert bench.engine.stats()["r1"]["hits"] == 1
 
 

@@ -34,7 +34,7 @@ def test_a_packet_is_marked_only_if_it_is_changed(codec):
     assert caller.send(APPEND) is ACCEPT
     assert caller.send(VOTE[:9]).comment == "spliced"
     verdict = caller.send(VOTE[9:])
-    assert (verdict.rule, verdict.comment) == ("r1", "hold MsgVote term 1 index 0 at 1000>9:114")
+    assert (verdict.rule, verdict.comment) == ("r1", "hold MsgVote term 1 index 0 by r1 at 1000>9:114")
     assert network.reach == Reach(read=2)
 
 
@@ -89,7 +89,8 @@ def test_the_messages_of_a_unit_share_their_fate(codec, action, arrival_ms):
     network.load()
 
     effect = action.split()[0]
-    assert comment == f"{effect} MsgVote term 1 index 0 at 1000>9:100+1, {effect} MsgApp term 1 index 0 at 1000>9:100"
+    step = f"{effect} {{}} term 1 index 0 by r1 at 1000>9:100"
+    assert comment == f"{step.format('MsgVote')}+1, {step.format('MsgApp')}"
     delivered = [] if arrival_ms is None else ["1000>9:100+1", "1000>9:100"]
     assert network.take_reports() == [(position, True, arrival_ms) for position in delivered]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -18,8 +19,10 @@ from raftmon.monitor.raft.treatment import HELD, RuleEffect, Treatment, parse_tr
 from raftmon.monitor.rules.actions.kinds import Call
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.engine import RuleEngine
+from raftmon.monitor.rules.language import parse_rule
 from raftmon.monitor.rules.rule import Rule, RuleSet
 from raftmon.monitor.rules.verdict import Copy, Verdict
+from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.topology import Link
 from tests.monitor.queue.test_delivery import DATA, Bench
 from tests.monitor.raft.conformance.test_checker import FORGED
@@ -124,3 +127,18 @@ def test_the_action_is_stored_or_computed_for_an_older_file(schema, tmp_path):
     with contextlib.closing(open_store(path)) as connection:
         connection.execute("PRAGMA temp_store = MEMORY")  # as the queries of `raftmon serve` do
         assert dict(connection.execute("SELECT verdict, action FROM messages").fetchall()) == ACTIONS
+
+
+def test_a_recorded_packet_names_its_rules_and_marks_those_of_the_setup():
+    engine = RuleEngine([Link("n1", "n2")], "seed", 0)
+    latency = replace(parse_rule("latency-1: delay 5ms"), owner=RuleOwner.SETUP)
+    engine.load(RuleSet((latency, parse_rule('"elect n2, again": duplicate'), parse_rule("other: n2->n1 drop"))), 0)
+    treatment = parse_treatment(Bench().perform(engine.chain(0)(DATA, 100)).comment)
+
+    assert treatment.text == "delay 5.000 ms, duplicate x1"
+    assert treatment.rules == "setup:latency-1+elect n2, again"
+
+
+def test_the_rule_of_one_message_is_not_that_of_its_packet():
+    treatment = parse_treatment("delay 5.000 ms, drop MsgApp term 3 index 7 by r2 at 1>2:3, by rule r1")
+    assert [step.rule for step in treatment.steps] == ["r1", "r2"]

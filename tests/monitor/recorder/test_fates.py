@@ -167,9 +167,9 @@ def test_a_connection_is_left_when_rules_have_left_it(tmp_path):
     [
         ("MsgAppResp delay 5s", True, "arrived 5,000 ms later", {"action": "delay", "late_ms": 5000}),
         ("MsgAppResp delay 5s", False, "lost", {"arrival": "lost"}),
-        ("MsgAppResp hold", True, "arrived 5,000 ms later", {"action": "hold", "arrival": "late"}),
+        ("MsgAppResp hold", True, "arrived 5,000 ms later", {"action": "hold", "arrival": "late", "rule": "r1"}),
         ("MsgAppResp duplicate 2", True, "2 copies arrived 5,000 ms later", {"copies_ms": [5000] * 2, "arrival": None}),
-        ("n1->n2 forge MsgVote term 9", True, "[forged by the monitor]", {"id": -1, "term": 9, "at_s": 5}),
+        ("n1->n2 forge MsgVote term 9", True, "[forged by the monitor, rule r1]", {"id": -1, "term": 9, "at_s": 5}),
     ],
 )
 def test_a_delivery_by_the_monitor_is_listed(tmp_path, capsys, rule, has_arrived, text, fields):

@@ -6,6 +6,7 @@ import pytest
 
 from raftmon.monitor.dry_run.samples import craft
 from raftmon.monitor.packets.view import ICMP, TCP, UDP
+from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.monitor.rules.actions.kinds import Call, Delay
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.language import ruleset_from_items
@@ -34,7 +35,10 @@ def test_each_packet_may_take_either_way():
             if rng.random() < 0.3:
                 assert mixed.chain(0)(data, now_ns) == verdict
             else:
-                assert mixed.delay(0).schedule(data, now_ns) == (verdict.copies[0].due_ns, verdict.comment)
+                due_ns, comment = mixed.delay(0).schedule(data, now_ns)
+                treatment = parse_treatment(comment)
+                assert (due_ns, treatment.text) == (verdict.copies[0].due_ns, verdict.comment)
+                assert treatment.rules == verdict.packet_rules
 
     assert (mixed.stats(), mixed.windows(now_ns)) == (by_chain.stats(), by_chain.windows(now_ns))
 

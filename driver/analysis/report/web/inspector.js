@@ -58,6 +58,7 @@ function listFields(message, operations, run) {
   const { firstPacket, packet } = message;
   return [
     ["time", `${message.t.toFixed(6)} s`], ["fate", describeFate(message).text || "passed"], ["monitor", message.verdict],
+    ["rule", message.rule?.replaceAll("+", " and ")],
     ["copies", message.copies], ["term", message.term], ["index", message.index], ["log term", message.logTerm], ["commit", message.commit],
     ["rejected", message.reject ? `yes, hint ${message.hint}` : "no"], ["context", message.context],
     ["snapshot", message.snapshot && `${message.snapshot}, term ${message.snapshotTerm}`], ["group", message.group],

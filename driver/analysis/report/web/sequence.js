@@ -138,12 +138,13 @@ class SequenceDiagram {
   fillMessage(element, message) {
     const fate = describeFate(message);
     const content = this.meanings.get(message.id) ?? describeContent(message, this.table.readOperations(message.id));
+    const rule = fate.text && message.rule ? `[rule ${message.rule.replaceAll("+", " and ")}] ` : "";
     element.classList.add("message", classifyKind(message.kind));
     element.classList.toggle("marked", this.marked.has(message.id));
     element.append(
       makeCell("time", message.t.toFixed(6)), this.drawLink(message.t, [message]), makeCell("kind", message.kind),
       makeCell("number", message.term || ""), makeCell("number", message.index || ""),
-      makeCell(message.reject ? "content invalid" : "content", content),
+      makeCell(message.reject ? "content invalid" : "content", rule + content),
       makeCell(`fate ${fate.style}`, fate.text),
     );
   }

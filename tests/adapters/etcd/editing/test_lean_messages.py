@@ -71,9 +71,10 @@ def test_triggers_see_every_append() -> None:
 @given(st.integers(1, 1 << 62), st.integers(1, 1 << 62), st.integers(3, 400))
 def test_an_entry_without_a_type_has_room_for_its_disguise(term: int, index: int, size: int) -> None:
     data = lean_entry(term, index, bytes(size))
+    data += bytes(8 if len(data) <= 32 else 0)  # the commit index
     disguise = disguised_entry(len(data), data)
     result = (disguise + (len(data).to_bytes(8, "big") + data)[len(disguise) :])[: 8 + len(data)]
     assert (result[0], int.from_bytes(result[1:9], "big")) == (2, len(data) - 1)
     message = read_message(result, 9, len(result))
-    assert message.type in (0, 1)
+    assert (message.type, message.sender, message.to) == (8, 0, 0)
     assert (message.term, message.index, message.entries) == (term, index, ())

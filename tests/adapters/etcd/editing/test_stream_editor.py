@@ -106,18 +106,19 @@ def test_after_losing_entries_the_receivers_decoder_is_where_it_would_have_been(
     left, _ = _received("msgapp", _through(editor, _cut(stream, [400])))
     real = [m for m in left if m.kind == "MsgApp"]
     assert [(m.index, m.commit, len(m.entries)) for m in real] == [(9, 0, 1), (13, 13, 0)]
-    assert [m.kind for m in left if m.kind != "MsgApp"] == ["MsgBeat", "MsgHup", "MsgBeat"]
+    assert left == real  # etcd warns in its log of any other message without a receiver
 
 
 @given(st.integers(1, 1 << 62), st.integers(1, 1 << 62), st.integers(0, 400))
 def test_every_entry_has_room_for_its_disguise(term: int, index: int, size: int) -> None:
     data = entry(term, index, bytes(size))
+    data += bytes(8 if len(data) <= 32 else 0)  # the commit index
     disguise = disguised_entry(len(data), data)
     result = (disguise + (len(data).to_bytes(8, "big") + data)[len(disguise) :])[: 8 + len(data)]
     assert result[0] == 2
     assert int.from_bytes(result[1:9], "big") == len(data) - 1
     message = read_message(result, 9, len(result))
-    assert message.type in (0, 1)
+    assert (message.type, message.sender, message.to) == (8, 0, 0)
     assert (message.term, message.index, message.entries) == (term, index, ())
 
 
@@ -282,3 +283,16 @@ def test_withheld_bytes_pass_when_their_message_cannot_be_completed(ending):
     segments = [STREAM_ANSWER + VOTE, chunk(bytes(3)), ending]
 
     assert _through(StreamEditor(lambda _head: False, 100), segments) == b"".join(segments)
+
+
+@pytest.mark.parametrize("sizes", [[0], [0, 0], [60, 0], [0, 60], [20, 21, 22, 23, 24, 25, 26]])
+@pytest.mark.parametrize("segment_bytes", [1, 7, 4000])
+def test_a_removed_append_with_short_entries_becomes_link_heartbeats(sizes: list[int], segment_bytes: int) -> None:
+    entries = [entry(2, 11 + position, b"x" * size) for position, size in enumerate(sizes)]
+    stream = STREAM_ANSWER + chunk(full(raftpb(3, log_term=2, index=9, entries=[entry(2, 10)])))
+    stream += chunk(append_entries(entries, 10)) + chunk(append_entries([], 11))
+    editor = StreamEditor(lambda frame: frame.first_index == 11, 100)
+    left, _ = _received(
+        "msgapp", _through(editor, _cut(stream, list(range(segment_bytes, len(stream), segment_bytes))))
+    )
+    assert [(m.kind, m.index, len(m.entries)) for m in left] == [("MsgApp", 9, 1), ("MsgApp", 10 + len(sizes), 0)]

@@ -330,7 +330,7 @@ def test_a_packet_says_whether_its_rule_could_kill(is_there: bool, comment: str)
     bench = Bench("MsgVote kill source").stream()
     bench.stage.nodes = SimpleNamespace(act=lambda *_: is_there)
 
-    assert bench.send(chunk(frame(raftpb(5)))).comment == comment
+    assert bench.send(chunk(frame(raftpb(5)))).comment == f"{comment}, by rule r1"
 
 
 def test_a_faults_rule_precedes_the_users() -> None:

@@ -15,6 +15,7 @@ from raftmon.driver.analysis.account.words import (
 from raftmon.driver.analysis.messages.voters import RecordedVoters
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.store import MessageStore, open_store
+from raftmon.monitor.raft.treatment import Fate
 from raftmon.setup.util.events import NodeDied, NodeKilled, NodeStarted, RunStarted, SendersCut, SendersJoined, Status
 from raftmon.setup.util.run_log import RunLog
 from tests.monitor.raft.wire import message
@@ -42,10 +43,12 @@ def elect_n2():
 def read(tmp_path, monkeypatch):
     monkeypatch.setattr(reading, "read_waits_ns", lambda *_: {WAITED: 4000 * MS})
 
-    def read(*messages, events=()):
+    def read(*messages, events=(), held_ms=lambda _sent: None):
         store = MessageStore(tmp_path / "messages.sqlite", live=False)
         for sent in sorted([*lead("n1", ["n2", "n3"], 2, 100, 1000), *messages], key=lambda each: each.time_ns):
-            store.add(sent)
+            number = store.add(sent)
+            if (late_ms := held_ms(sent)) is not None:
+                store.set_fate(number, None, False, Fate.LATE, late_ms * MS, ())
         store.finish([], {}, [])
         log = RunLog(events)
         raft = reading.read_raft(open_store(store.path), None, log)
@@ -253,3 +256,18 @@ def test_a_pre_vote_that_waited_from_the_moment_of_another_is_of_the_same_round(
     late = message("MsgPreVote", "n3", "n1", 3, at_ms=dialled_ms + 4000, packet=WAITED)
     account = read(prompt, *lead("n1", ["n2", "n3"], 2, 1600, 1700), late)
     assert [each.role for each in account.raft.roles].count(Role.PRE_CANDIDATE) == rounds
+
+
+@pytest.mark.parametrize(
+    ("held_ms", "voters"),
+    [
+        ({}, ("n1", "n3")),
+        ({"n1": 2}, ("n1", "n3")),
+        ({"n1": 50}, ("n3",)),
+        ({"n1": 50, "n3": 6}, ("n3",)),  # the report of its delivery follows the first heartbeat
+    ],
+)
+def test_a_vote_that_was_held_until_after_the_election_has_not_won_it(read, held_ms, voters):
+    vote = message("MsgVoteResp", "n1", "n2", 3, at_ms=2294)
+    account = read(vote, *elect_n2(), held_ms=lambda sent: held_ms.get(sent.source) if "Vote" in sent.kind else None)
+    assert account.raft.elections[-1].voters == voters
