@@ -7,7 +7,7 @@ import contextlib
 import ipaddress
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -193,28 +193,40 @@ def read_selected_nodes(arguments: argparse.Namespace, recording: Recording) -> 
 
 
 @contextmanager
-def _decode(capture: Path, owner: Recording, arguments: argparse.Namespace) -> Iterator[Recording]:
+def _decode(
+    capture: Path, owner: Recording, arguments: argparse.Namespace, is_enough: Callable[[Recording], bool] | None
+) -> Iterator[Recording]:
     """Yield the capture's ``owner`` with a temporary database of its messages. Print the progress and the notes."""
     from raftmon.monitor.recorder.message_sink import decode_capture  # slow to import, and a run does not need it
 
     codecs = list_codecs(read_monitor_config(capture.parent), arguments.codec)
     notes = CaptureNotes()
+
+    def open_decoded(database: Path) -> Recording:
+        return Recording(owner.folder, database=database, capture=capture, names=owner.names)
+
+    stops = None if is_enough is None else lambda draft: is_enough(open_decoded(draft))
     with tempfile.TemporaryDirectory(prefix="raftmon-") as folder:
         database = Path(folder, MESSAGES_FILE)
         with progress("decoding the capture", notes.share, in_log=True):
-            summary = decode_capture(capture, database, owner.names, ports=arguments.port, codecs=codecs, notes=notes)
+            summary = decode_capture(
+                capture, database, owner.names, ports=arguments.port, codecs=codecs, notes=notes, is_enough=stops
+            )
         for note in summary["notes"]:
             print(f"raftmon: {capture}: {note}", file=sys.stderr)
         warn_of_absent_nodes(capture, arguments.node)
-        yield Recording(owner.folder, database=database, capture=capture, names=owner.names)
+        yield open_decoded(database)
 
 
 @contextmanager
-def open_recording(arguments: argparse.Namespace, *, needs_messages: bool = True) -> Iterator[Recording]:
+def open_recording(
+    arguments: argparse.Namespace, *, needs_messages: bool = True, is_enough: Callable[[Recording], bool] | None = None
+) -> Iterator[Recording]:
     """Open the run, database or capture that the arguments name. Raises InputError if there is nothing to read.
 
     A capture is decoded for the time of the block, and its notes (where it breaks off, say) are printed. A run without
-    recorded messages is refused only if the command ``needs_messages``.
+    recorded messages is refused only if the command ``needs_messages``. Decoding ends early with a beginning of the
+    capture that ``is_enough``.
     """
     given = arguments.source
     names = parse_node_names(arguments.node)
@@ -223,7 +235,7 @@ def open_recording(arguments: argparse.Namespace, *, needs_messages: bool = True
         if path is not None and path.is_file():
             _refuse_other_file(path, given)
             if is_capture(path):
-                yield stack.enter_context(_decode(path, Recording(names=names), arguments))
+                yield stack.enter_context(_decode(path, Recording(names=names), arguments, is_enough))
                 return
             recording = Recording.open(path)
         else:
@@ -243,7 +255,7 @@ def open_recording(arguments: argparse.Namespace, *, needs_messages: bool = True
                     f"--port selects connections of a capture: give the capture from which {path} was made"
                 )
         elif has_packets and (arguments.port is not None or arguments.codec or not recording.database.exists()):
-            recording = stack.enter_context(_decode(recording.folder.packets, recording, arguments))
+            recording = stack.enter_context(_decode(recording.folder.packets, recording, arguments, is_enough))
         elif recording.database.exists() and arguments.port is None:
             _print_missing_newest(recording.folder)
         elif needs_messages or arguments.port is not None:

@@ -16,8 +16,9 @@ import argparse
 import contextlib
 import csv
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -27,7 +28,13 @@ import orjson
 from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS, format_operations, format_row
 from raftmon.driver.analysis.messages.mermaid import format_diagram
 from raftmon.driver.analysis.messages.query import MessageQuery, PreviewConfig
-from raftmon.driver.analysis.messages.selection import compute_statistics, list_messages, trace_operation, trace_write
+from raftmon.driver.analysis.messages.selection import (
+    compute_statistics,
+    has_final_listing,
+    list_messages,
+    trace_operation,
+    trace_write,
+)
 from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.message_source import (
     add_message_source,
@@ -44,6 +51,7 @@ from raftmon.driver.cli.standard_input import is_stream
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.where import FIELDS, parse_where
 from raftmon.setup.errors import InputError
+from raftmon.setup.process.limits import uncollected
 from raftmon.setup.util.deferred_imports import deferred_imports
 
 with deferred_imports():
@@ -124,7 +132,11 @@ def parser(options: CommandParser) -> None:
     options.add("--rules FILE.py", "dry run of your rules in Python; repeatable", many=True)
     options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
     options.add("-v --verbose", "print all columns and all operations of a message; with --stats, all details")
-    options.add("--limit N", "print at most this many", int)
+    options.add(
+        "--limit N",
+        "print at most this many. A capture is decoded only as far as they and their nodes' names need",
+        int,
+    )
     options.add("--follow", "keep printing new messages of a live run")
     options.add("--stats", "count the selected messages; their round trips, lag, losses and elections; Raft's rules")
     options.add_format(tuple(_PRINTERS), "mermaid is a sequence diagram")
@@ -136,7 +148,7 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.format != "table":
         keep_lines_whole()
     pager = contextlib.nullcontext() if arguments.follow else paged(stop_on_quit=True)
-    with pager, open_recording(arguments) as recording:
+    with pager, open_recording(arguments, is_enough=_find_early_end(arguments)) as recording:
         if arguments.stats:
             _print_statistics(recording, arguments)
         elif arguments.trace is not None:
@@ -144,6 +156,15 @@ def main(arguments: argparse.Namespace) -> int:
         else:
             _print_messages(recording, arguments)
     return 0
+
+
+def _find_early_end(arguments: argparse.Namespace) -> Callable[[Recording], bool] | None:
+    """Return a test of whether the rest of a capture need not be decoded. None unless a plain listing has a limit."""
+    needs_all = arguments.stats or arguments.lost or arguments.around is not None or _is_dry_run(arguments)
+    if needs_all or arguments.limit is None or arguments.limit < 0 or arguments.format not in ("table", "json", "csv"):
+        return None
+    query = _restrict_to_nodes(_make_query(arguments), arguments.selected_nodes)
+    return partial(has_final_listing, query=query)
 
 
 def _is_dry_run(arguments: argparse.Namespace) -> bool:
@@ -220,7 +241,12 @@ def _print_messages(recording: Recording, arguments: argparse.Namespace) -> None
     print_zero("messages", recording)
     if not arguments.follow:
         print_omissions("messages", recording)
-    _PRINTERS[arguments.format](listing.messages, arguments)
+    if arguments.format == "csv" and listing.csv_lines is not None:
+        csv.writer(sys.stdout).writerow(CSV_COLUMNS)
+        with uncollected():
+            sys.stdout.writelines(listing.csv_lines)
+    else:
+        _PRINTERS[arguments.format](listing.messages, arguments)
     if arguments.follow:  # a recording has its counters when it ends
         print_omissions("messages", recording)
     for line in listing.rule_summary:

@@ -10,12 +10,14 @@ from __future__ import annotations
 import sqlite3
 from collections import OrderedDict
 from collections.abc import Iterator, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
+from itertools import chain
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.base import Codec
+from raftmon.monitor.raft.database.schema import RUN_ALIGNMENT
 from raftmon.monitor.raft.database.store import KEPT_VALUE
 from raftmon.monitor.raft.message import Entry, LoggedOperation, restore_key
 from raftmon.monitor.rules.message_view import with_text_bytes
@@ -25,11 +27,18 @@ with deferred_imports():
     from raftmon.monitor.raft.decoder import Decoder
 
 _MOST_PACKETS = 256  # whose messages wait for their rows
-_MOST_REMEMBERED = 1 << 16  # entries. A leader may repeat all that a follower has missed, in each append
-_OPERATIONS = f"""
-    SELECT position, value_size > {KEPT_VALUE}, operation, key, value, request_id, detail FROM entries
-    WHERE message = ? ORDER BY position, part
-"""
+_MOST_REMEMBERED = 1 << 16  # entries
+_CONTENT = f"value_size > {KEPT_VALUE}, operation, key, value, request_id, detail"
+_OF_MESSAGE = f"SELECT position, {_CONTENT} FROM entries WHERE message = ? ORDER BY position, part"
+_OF_RUN = f"SELECT entry, {_CONTENT} FROM distinct_entries WHERE entry BETWEEN ? AND ? ORDER BY entry, part"
+_RUNS = "SELECT first_entry, last_entry FROM entry_runs WHERE message = ? ORDER BY position"
+
+
+class _Stored(NamedTuple):
+    """The operations of some entries. Only ``whole`` of these entries have all their values."""
+
+    operations: list[LoggedOperation]
+    whole: int
 
 
 class RecordedEntries:
@@ -40,19 +49,29 @@ class RecordedEntries:
         self._database = database
         self._packets = _DecodedPackets(capture, codecs)
         self._restore = lru_cache(_MOST_REMEMBERED)(_restore_operation)  # every follower gets the same entries
+        self._has_runs = bool(database.execute("SELECT 1 FROM sqlite_master WHERE name = 'entry_runs'").fetchone())
+        self._recall_run = lru_cache(_MOST_REMEMBERED // RUN_ALIGNMENT)(partial(self._select, _OF_RUN))
 
     def read_operations(self, message: sqlite3.Row) -> list[LoggedOperation]:
         """Return the operations in a row of ``messages``. Call it for each row that has entries, in their order."""
         ordinal = self._packets.count_message(message["last_packet"])
-        rows = self._database.execute(_OPERATIONS, (message["id"],)).fetchall()
-        stored = [self._restore(row[2:]) for row in rows]
-        if not any(row[1] for row in rows) and len({row[0] for row in rows}) >= message["entries"]:
+        if self._has_runs and message["entries"] > RUN_ALIGNMENT:  # a leader may repeat these in each append
+            parts = [self._recall_run(*run) for run in self._database.execute(_RUNS, (message["id"],))]
+        else:
+            parts = [self._select(_OF_MESSAGE, message["id"])]
+        stored = list(chain.from_iterable(part.operations for part in parts))
+        if sum(part.whole for part in parts) >= message["entries"]:
             return stored
 
         if entries := self._packets.find_entries(message["last_packet"], ordinal):
             return [with_text_bytes(operation) for entry in entries for operation in entry.operations]
         self.incomplete += 1
         return stored
+
+    def _select(self, query: str, *parameters: int) -> _Stored:
+        rows = self._database.execute(query, parameters).fetchall()
+        whole = {row[0] for row in rows} - {row[0] for row in rows if row[1]}
+        return _Stored([self._restore(row[2:]) for row in rows], len(whole))
 
 
 class _DecodedPackets:

@@ -181,6 +181,14 @@ class Directory:
                 name = f"{address}/{ident:x}" if port is None else f"{address}:{port}"
             self.renamed.setdefault(f"{ident:x}", name)
 
+    def has_final_name(self, label: str | None) -> bool:
+        """Whether a message's sender or receiver is known by a name. An id or an address may still give way to one."""
+        name = self.renamed.get(label or "", label)
+        if name is None:
+            return False
+        is_id = any(name == f"{ident:x}" for ident in self.labels)
+        return name in self._names.values() or not (is_id or ":" in name)
+
     def place(self, channel: Channel) -> None:
         """Set source and target of a channel from its addresses, as far as they are certain."""
         if channel.source is None:

@@ -62,6 +62,7 @@ def refuse_foreign(target: Path, capture: Path) -> None:
 
 
 _FLUSH_MESSAGES = 2000
+_FIRST_QUESTION = 128  # the packet after which a reader is first asked whether it has enough
 _FLUSH_NS = 50_000_000
 _FREEZE_EVERY = 50
 _COLLECT_AT = 1000  # connections that were forgotten
@@ -269,6 +270,15 @@ class MessageRecord:
         self.store.flush()
         self._free_memory()
 
+    def show_final_names(self) -> bool:
+        """Let readers see all messages so far under their final names. Return False if one may still change."""
+        directory = self.decoder.directory
+        if self._groups.has_early_messages or not all(map(directory.has_final_name, self.store.labels)):
+            return False
+        self.flush()
+        self.store.rename_nodes(directory.renamed)
+        return True
+
     def _free_memory(self) -> None:
         """Forget the oldest channels if there are too many, and collect garbage after many closed connections."""
         if len(self._channels) > _MAX_CHANNELS:
@@ -419,12 +429,16 @@ def decode_capture(
     ports: Collection[int] | None = None,
     codecs: Sequence[Codec] = BUILT_IN,
     notes: CaptureNotes | None = None,
+    is_enough: Callable[[Path], bool] | None = None,
 ) -> dict[str, Any]:
     """Decode a capture file into ``messages.sqlite``, and return the record's summary.
 
     ``ports`` and ``codecs`` are those of ``Decoder``. ``notes`` is updated during the work, to show the progress. The
     summary's ``notes`` are sentences about the capture. ``target`` is replaced when the new record is complete. Raises
     InputError if the capture cannot be read, or if ``target`` is anything but a record of the same capture.
+
+    ``is_enough`` gets the database so far, now and then while all its nodes and groups have their final names. If it
+    returns true, the rest of the capture is not read.
     """
     refuse_foreign(target, path)
     notes = CaptureNotes() if notes is None else notes
@@ -450,10 +464,15 @@ def decode_capture(
 
         if first is not None:
             record.packet(first.number, first.time_ns, first.data, first.comment, None)
+        next_question = _FIRST_QUESTION
         for packet in packets:
             record.packet(packet.number, packet.time_ns, packet.data, packet.comment, None)
             if record.store.waiting >= _FLUSH_MESSAGES:
                 record.flush()
+            if is_enough is not None and packet.number >= next_question:
+                next_question *= 2
+                if record.show_final_names() and is_enough(draft):
+                    break
         summary = record.finish()
         del record  # or else the garbage collector would scan all its tables when it resumes
         for leftover in ("-wal", "-shm"):  # of the record that is replaced: they do not fit the new one

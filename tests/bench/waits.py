@@ -5,12 +5,14 @@ long      the same for a run that is ten times as long
 features  the CPU time of each feature through each interface, on both runs; --beside compares another checkout
 first     the default run without compiled modules, as in a new checkout
 appends   decoding a leader's repeated large appends, without compiled modules
+beside    listing, CSV and decoding of both runs, relative to tshark and sqlite3, in CPU time
 capture   explain --html of the default run's packets, 20 times over
 """
 
 from __future__ import annotations
 
 import argparse
+import shutil
 import struct
 import sys
 import tempfile
@@ -102,6 +104,18 @@ class Benchmark:
         cost = self._call("decode", capture, interpreted=True)
         print(f"decode of {self._options.appends} appends in {_format_size(capture)}: {cost}")
 
+    def measure_beside(self) -> None:
+        if not (shutil.which("tshark") and shutil.which("sqlite3")):
+            print("beside: needs tshark and sqlite3 (apt install tshark sqlite3)")
+            return
+        for run in [self._default_run] if self._options.usual_only else [self._default_run, self._long_run]:
+            print(f"{Recording(run).counters.decoded['messages']:,} messages in {_format_size(run.packets)}:")
+            for what, (own, tool) in _list_comparisons(run).items():
+                programs = replace(self._own, programs=Path(shutil.which(tool[0]) or "").parent)
+                pairs = [(self._call(*own).cpu_s, programs.call(*tool).cpu_s) for _ in range(self._options.rounds)]
+                own_s, tool_s = map(min, zip(*pairs, strict=True))
+                print(f"  {what}, by that of {tool[0]}: {own_s / tool_s:.1f} ({own_s:.2f} and {tool_s:.2f} CPU s)")
+
     def measure_capture(self) -> None:
         capture = self._folder / "repeated.pcap"
         write_capture(capture, repeat_packets(self._default_run.packets, self._options.copies))
@@ -160,6 +174,23 @@ class Benchmark:
         return replace(self._own, variables=variables).call("raftmon", *arguments)
 
 
+def _list_comparisons(run: RunFolder) -> dict[str, tuple[tuple[object, ...], tuple[str, ...]]]:
+    """Return raftmon's arguments, and the command that a user would take instead."""
+    tshark = ("tshark", "-r", str(run.packets))
+    fields = ("-T", "fields", "-e", "frame.time_relative", "-e", "ip.src", "-e", "tcp.len")
+    return {
+        "five messages of the capture": (("messages", run.packets, "--limit", 5), (*tshark, "-c", "5")),
+        "all messages as CSV": (
+            ("messages", run.path, "--format", "csv"),
+            ("sqlite3", "-csv", str(run.messages), "SELECT * FROM messages"),
+        ),
+        "decode": (
+            ("decode", run.packets, "-o", f"{run.path.parent.name}.sqlite"),
+            (*tshark, "-o", "tcp.desegment_tcp_streams:FALSE", *fields),
+        ),
+    }
+
+
 def _format_size(path: Path) -> str:
     return f"{path.stat().st_size / 1e6:.0f} MB"
 
@@ -170,6 +201,7 @@ _PARTS = {
     "features": Benchmark.measure_features,
     "first": Benchmark.measure_first,
     "appends": Benchmark.measure_appends,
+    "beside": Benchmark.measure_beside,
     "capture": Benchmark.measure_capture,
 }
 
@@ -185,7 +217,9 @@ def main() -> None:
     parser.add_argument("--raftmon", type=Path, default=Path(sys.executable).with_name("raftmon"), help="the command")
     parser.add_argument("--beside", type=Path, metavar="CHECKOUT", help="an older one with its .venv, to time as well")
     parser.add_argument("--features", default="", metavar="REGEX", help="only those whose names contain this")
-    parser.add_argument("--usual-only", action="store_true", help="do not time the features on the long run")
+    parser.add_argument(
+        "--usual-only", action="store_true", help="leave the long run out of the parts features and beside"
+    )
     parser.add_argument("--folder", type=Path, help="keep the runs there, and use those that it has")
     options = parser.parse_args()
     parts = options.only.split(",")

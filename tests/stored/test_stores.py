@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.driver.analysis.account.reading import open_newest_messages
 from raftmon.driver.analysis.report.message_list import pack_messages
 from raftmon.driver.cli import main
 from raftmon.driver.search.corpus import Corpus
@@ -124,6 +125,9 @@ def test_the_page_has_every_stored_copy_of_an_entry(tmp_path: Path, number: int)
     with contextlib.closing(sqlite3.connect(path)) as stored:
         assert shown == stored.execute("SELECT message, key FROM entries ORDER BY message, position, part").fetchall()
     assert len(shown) > 50
+    assert open_newest_messages(Recording.open(path)).execute("SELECT count(*) FROM entries").fetchone()[0] == len(
+        shown
+    )
 
 
 def test_the_kept_messages_of_format_5_have_each_rule_and_each_copy(tmp_path: Path) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import lru_cache
+from operator import itemgetter
 from typing import Any
 
 from raftmon.driver.analysis.messages.snapshots import format_snapshot
@@ -18,6 +19,7 @@ _FIRST_CSV_COLUMNS = (
 )  # fmt: skip
 CSV_COLUMNS = tuple(dict.fromkeys((*_FIRST_CSV_COLUMNS, *LISTED_FIELDS)))
 """A new field comes last, so that no column moves."""
+_read_cells = itemgetter(*CSV_COLUMNS)
 _SHOWN_OPERATIONS = 3
 _SHOWN_VALUE = 32
 _ESCAPES = str.maketrans({"\n": r"\n", "\r": r"\r", "\t": r"\t"})
@@ -134,4 +136,4 @@ def format_row(message: dict[str, Any]) -> list[Any]:
     operations = ";".join(f"{item['op']} {item['key'] or ''}".strip() for item in message["operations"])
     flat = message | {"operations": operations}
     flat["description"] = format_detail(message, complete=True)
-    return [flat[column] for column in CSV_COLUMNS]
+    return list(_read_cells(flat))

@@ -40,12 +40,15 @@ def describe_absent_value(field: str, value: str, recorded: list[str], noun: str
 
 
 class RecordedNames:
-    """The nodes, operations and other names of a recording. Each list is read when it is first needed."""
+    """The nodes, operations and other names of a recording. Each list is read when it is first needed.
 
-    def __init__(self, recording: Recording, note: Callable[[str], None]) -> None:
+    More names may appear in a recording that is not finished, unless the caller says that it ``is_complete``.
+    """
+
+    def __init__(self, recording: Recording, note: Callable[[str], None], *, is_complete: bool = False) -> None:
         self._recording = recording
         self._note = note
-        self._is_finished = is_finished(recording.messages)
+        self._is_finished = is_complete or is_finished(recording.messages)
         self._values: dict[str, list[str]] = {}
         self._noted_fields: set[str] = set()
 

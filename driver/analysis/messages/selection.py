@@ -12,6 +12,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.analysis.messages.arrivals import find_arrival
+from raftmon.driver.analysis.messages.csv_lines import format_csv_lines
 from raftmon.driver.analysis.messages.extent import EVERYTHING, Extent, find_extent
 from raftmon.driver.analysis.messages.query import MessageQuery
 from raftmon.driver.analysis.messages.reader import MessageReader, read_member_ids
@@ -45,18 +46,22 @@ with deferred_imports():
 
 if TYPE_CHECKING:
     from raftmon.driver.analysis.messages.operations.record import OperationTrace
-    from raftmon.driver.analysis.messages.rule_preview import RulePreview
 
 _AROUND_NS = 5_000_000
 _POLL_S = 0.2
+_UNDECIDED = "SELECT 1 FROM messages WHERE arrival = 'unknown' OR action NOT IN ('drop', 'delay packet', 'drop packet')"
 
 
 @dataclass(frozen=True)
 class MessageListing:
-    """The selected messages, which are read on demand, and lines about the rules of a dry run."""
+    """The selected messages, which are read on demand, and lines about the rules of a dry run.
+
+    ``csv_lines`` is a faster way to read them as CSV, in place of ``messages``. A dry run and ``follow`` lack it.
+    """
 
     messages: Iterator[dict[str, Any]]
     rule_summary: list[str]
+    csv_lines: Iterator[str] | None = None
 
 
 @dataclass(frozen=True)
@@ -90,11 +95,34 @@ def list_messages(
     rows = _select_rows(recording, wanted, before_wait, follow=query.follow)
     if query.lost:
         rows = _keep_lost(rows, note)
-    if query.limit is not None and query.limit >= 0:
-        rows = islice(rows, query.limit)
+    limit = query.limit if query.limit is not None and query.limit >= 0 else None
+    rows = _note_if_empty(islice(rows, limit), note, is_dry_run=preview is not None)
+    if preview is not None:
+        messages = (reader.read(row) | {"would": preview.get_actions(row["id"])} for row in rows)
+        return MessageListing(messages, list(preview.summarize()))
+    return MessageListing(map(reader.read, rows), [], None if query.follow else format_csv_lines(rows, reader))
 
-    rule_summary = [] if preview is None else list(preview.summarize())
-    return MessageListing(_read_messages(rows, reader, preview, note), rule_summary)
+
+def has_final_listing(recording: Recording, query: MessageQuery) -> bool:
+    """Whether the beginning of a capture has all messages up to a query's ``limit``, as the whole would list them.
+
+    Its nodes must have their final names. The rest could still bring a name that the query has, the end of a snapshot's
+    transfer, or the fate of a message that a rule has stopped.
+    """
+    if recording.messages.execute(_UNDECIDED).fetchone():
+        return False
+    doubts: list[str] = []
+    try:
+        wanted = _validate_query(query, recording, doubts.append, is_complete=True)
+    except InputError:
+        return False
+
+    rows = islice(select_messages(recording.messages, wanted, recording.zero_ns), query.limit)
+    messages = list(map(MessageReader(recording).read, rows))
+    changes = [operation for message in messages for operation in message["operations"] if operation["member"]]
+    has_unnamed_member = any(change["member"] == change["key"] for change in changes)
+    has_snapshot = any(message["snapshot"] for message in messages)
+    return len(messages) == query.limit and not (doubts or has_unnamed_member or has_snapshot)
 
 
 def trace_write(recording: Recording, name: str, query: MessageQuery, note: Callable[[str], None]) -> TracedWrite:
@@ -174,9 +202,11 @@ def _count_losses(recording: Recording, wanted: Filter) -> dict[str, Any] | None
     }
 
 
-def _validate_query(query: MessageQuery, recording: Recording, note: Callable[[str], None]) -> Filter:
+def _validate_query(
+    query: MessageQuery, recording: Recording, note: Callable[[str], None], *, is_complete: bool = False
+) -> Filter:
     """Return the database filter of a query. Raises InputError if the query does not suit the recording."""
-    names = RecordedNames(recording, note)
+    names = RecordedNames(recording, note, is_complete=is_complete)
     for field, node in (("from", query.sender), ("to", query.receiver)):
         if node is not None:
             names.check(field, node)
@@ -202,19 +232,16 @@ def _make_filter(query: MessageQuery, recording: Recording) -> Filter:
     return Filter(query.where, kinds, sender, receiver, query.term, since_ns, until_ns)
 
 
-def _read_messages(
-    rows: Iterable[sqlite3.Row], reader: MessageReader, preview: RulePreview | None, note: Callable[[str], None]
-) -> Iterator[dict[str, Any]]:
-    """Yield the rows as objects. If there are none, say so."""
-    is_empty = True
-    for row in rows:
-        is_empty = False
-        message = reader.read(row)
-        if preview is not None:
-            message["would"] = preview.get_actions(row["id"])
-        yield message
-    if is_empty:
-        note("no recorded message matches" if preview is None else "the rules would act on no selected message")
+def _note_if_empty(
+    rows: Iterator[sqlite3.Row], note: Callable[[str], None], *, is_dry_run: bool
+) -> Iterator[sqlite3.Row]:
+    """Yield the rows. If there are none, say so."""
+    first = next(rows, None)
+    if first is None:
+        note("the rules would act on no selected message" if is_dry_run else "no recorded message matches")
+        return
+    yield first
+    yield from rows
 
 
 def _select_rows(

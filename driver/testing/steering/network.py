@@ -93,9 +93,9 @@ class SteeredNetwork:
         self._allowed: tuple[str, ...] = (ANY,)
         self._gate: str | None = None
         self._gate_call = ""
-        self._rule_names = RuleNames()
         self._unread = 0
         self._initial_rules = {rule["name"] for rule in monitor.rules()}
+        self._rule_names = RuleNames(self._initial_rules)
 
     def close(self) -> None:
         """Close the record of messages. The rules stay."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import re
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, TypeVar, cast
 
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -14,16 +14,21 @@ _NODE = re.compile(r"n\d+")
 
 
 class RuleNames:
-    """``call`` is the test's call that is under way, such as ``elect n2``. It is empty between calls."""
+    """``call`` is the test's call that is under way, such as ``elect n2``. It is empty between calls.
 
-    def __init__(self) -> None:
+    The names that are ``taken`` stay unused, such as those that an earlier test has left in a shared cluster.
+    """
+
+    def __init__(self, taken: Collection[str]) -> None:
         self.call = ""
+        self._taken = taken
         self._uses: Counter[str] = Counter()
 
     def take(self, call: str) -> str:
         """Return a new name for a rule of this call: ``only``, then ``only #2``. Each rule has its own counters."""
         self._uses[call] += 1
-        return call if self._uses[call] == 1 else f"{call} #{self._uses[call]}"
+        name = call if self._uses[call] == 1 else f"{call} #{self._uses[call]}"
+        return self.take(call) if name in self._taken else name
 
 
 def names_rules(method: Method) -> Method:

@@ -21,7 +21,7 @@ cdef class MessageStore:
     cdef _RowBatch _message_rows, _entry_rows, _run_rows
     cdef bint _live, _in_transaction
     cdef list _queued
-    cdef set _labels
+    cdef readonly set labels
     cdef dict _effects, _entry_numbers, _next_numbers, _recent
 
     cpdef add(self, RaftMessage message, treatment=*, delivered=*)

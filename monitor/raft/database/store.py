@@ -163,7 +163,7 @@ class MessageStore:
         self._committed = 0  # the number of messages at the last COMMIT
         self.messages = 0
         self.waiting = 0  # messages that readers cannot see yet
-        self._labels: set[str | None] = set()  # the sources and targets that were written
+        self.labels: set[str | None] = set()  # the sources and targets that were written
         self._effects: dict[str, str] = {}  # of operations, by name, as far as codecs report them
         self._entry_numbers: dict[tuple[Any, ...], int] = {}  # by sequence and content
         self._next_numbers: dict[tuple[str, str], int] = {}  # by sequence, which is a group and a kind of messages
@@ -184,8 +184,8 @@ class MessageStore:
         try:
             if not self._in_transaction:
                 self._begin()
-            self._labels.add(message.source)
-            self._labels.add(message.target)
+            self.labels.add(message.source)
+            self.labels.add(message.target)
             self._message_rows.add(_make_row(message_id, message, treatment, delivered))
             if treatment is not None:
                 self._add_rewrite(message_id, treatment)
@@ -408,10 +408,19 @@ class MessageStore:
     def _failure(self, error: sqlite3.Error) -> RaftmonError:
         return RaftmonError(f"cannot write {self.path}: {error}")
 
+    def rename_nodes(self, renamed: Mapping[str, str]) -> None:
+        """Write everything, and give the nodes the names that are known so far. Raises RaftmonError."""
+        self.settle()
+        try:
+            for old, new in renamed.items():
+                self._rename_node(old, new)
+        except sqlite3.Error as error:
+            raise self._failure(error) from error
+
     def _rename_node(self, old: str, new: str) -> None:
         """Replace a node's label in all tables. A node whose connections were refused has only channels."""
         columns = [("channels", "source"), ("channels", "target")]
-        if old in self._labels:
+        if old in self.labels:
             columns += [("messages", "source"), ("messages", "target")]
             columns += [("states", "node"), ("states", "leader"), ("changes", "node")]
         for table, column in columns:
@@ -430,7 +439,7 @@ class MessageStore:
         """
         for side in ("source", "target"):
             self._connection.execute(f"ALTER TABLE messages ADD COLUMN {side}_id TEXT")
-        if self._labels.isdisjoint(ids.values()):
+        if self.labels.isdisjoint(ids.values()):
             return
         self._connection.execute("CREATE TEMP TABLE ids (name TEXT PRIMARY KEY, id TEXT) WITHOUT ROWID")
         for row in ids.items():
@@ -466,7 +475,7 @@ class MessageStore:
                     self._rename_node(old, new)
 
             # A message that was written before its sender or receiver was known gets that of its channel.
-            for side in ("source", "target") if None in self._labels else ():  # this reads every message
+            for side in ("source", "target") if None in self.labels else ():  # this reads every message
                 self._connection.execute(
                     f"UPDATE messages SET {side} = (SELECT {side} FROM channels WHERE channels.id = messages.channel) "
                     f"WHERE {side} IS NULL"

@@ -169,12 +169,14 @@ def test_messages_has_the_whole_recording_and_a_timeout_says_what_expect_has_sea
 
 
 def test_the_fixtures_rules_are_named_after_the_tests_calls():
-    with steer(world := World(3, (), seed=0)) as raft:
+    world = World(3, (), seed=0)
+    world.add('"hold": MsgSnap drop')  # of an earlier test
+    with steer(world) as raft:
         raft.settle()
         raft.elect(follower := raft.nodes[1])
-        (gate,) = world.rules_by_name
+        _, gate = world.rules_by_name
         assert gate.startswith(f"elect {follower} #")
 
         raft.only()
         assert world.rules_by_name["only"].condition == "message"
-        assert [raft.hold("MsgVote"), raft.hold("MsgApp")] == ["hold", "hold #2"]
+        assert [raft.hold("MsgVote"), raft.hold("MsgApp")] == ["hold #2", "hold #3"]

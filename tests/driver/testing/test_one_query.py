@@ -11,6 +11,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from raftmon.driver.analysis.exports.message_frame import read_frame
+from raftmon.driver.analysis.messages.formatting import format_row
 from raftmon.driver.analysis.messages.query import MessageQuery
 from raftmon.driver.analysis.messages.selection import list_messages
 from raftmon.driver.analysis.report.message_list import pack_messages
@@ -183,3 +184,19 @@ def test_a_message_that_was_read_before_gets_its_later_fate(tmp_path):
         (late,) = log.select("rule = r1")
     store.finish([], {}, [])
     assert (late.delivered, late.late_ms, late.rule) == (False, 7.0, "r1")
+
+
+def test_the_fast_csv_equals_that_of_each_single_message(tmp_path):
+    sent = [draw_message(Random(number % 50), number) for number in range(200)]
+    for each in sent[::7]:
+        each.source, each.group = 'a,"b" %s\n', "100%d"
+    sent[5].target = None
+    store = MessageStore(tmp_path / "messages.sqlite")
+    for number, each in enumerate(sent):
+        store.add(each, *[(), ("drop, by rule r1", False), ("accept\n5 %s", True)][number % 3])
+    store.finish([], {}, [])
+
+    expected = io.StringIO()
+    fast, plain = (list_messages(Recording.open(tmp_path), MessageQuery(), print) for _ in range(2))
+    csv.writer(expected).writerows(map(format_row, plain.messages))
+    assert "".join(fast.csv_lines) == expected.getvalue()

@@ -55,3 +55,9 @@ def test_long_values_are_whole_if_there_are_packets(tmp_path):
 
     decode_capture(capture, tmp_path / "messages.sqlite")
     assert list_values(tmp_path / "messages.sqlite") == [(b"short",), (first[:-1],), (second[:-1],)]
+
+
+def test_a_long_append_that_grows_has_all_its_entries_each_time(tmp_path):
+    values = [b"%d" % number for number in range(130)] + [b"z" * (KEPT_VALUE + 1)]
+    capture = record(tmp_path, [append(2, *values[:count]) for count in (127, 128, 129, 131)])
+    assert list_values(capture) == [tuple(values[:count]) for count in (127, 128, 129, 131)]
