@@ -191,7 +191,7 @@ class Run:
         cluster.start_guard.is_extended = False
         self._is_connected = True
 
-        cluster.has_refusing_nodes = bool(self._fleet.refusals())
+        self._note_refusals(load, self._fleet.refusals())
         for node, reason in self._fleet.refusals().items():
             self.log.record(events.NodeRefusesClients(node=node, said=reason))
             self.progress.event(f"{node} refuses clients while others serve them: {reason[:200]}")
@@ -199,6 +199,14 @@ class Run:
             self.log.record(events.WorkloadReduced(sentence=sentence))
             self.progress.event(sentence)
         return self._fleet
+
+    def _note_refusals(self, load: LoadSpec, refusals: Mapping[str, str]) -> None:
+        """Note whether all nodes are meant to serve clients. A refusal after a fault may be a failure instead."""
+        cluster = self.cluster
+        if refusals and not (self.facts.faults or cluster.restarted() or cluster.holds.dead or cluster.holds.paused):
+            cluster.has_refusing_nodes = True
+        elif not refusals and load.awaits_response and load.pin is None and load.clients >= len(cluster.topology.nodes):
+            cluster.has_refusing_nodes = False
 
     @contextlib.contextmanager
     def working(self, load: LoadSpec) -> Iterator[ClientFleet]:

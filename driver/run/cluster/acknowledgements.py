@@ -16,7 +16,7 @@ from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import RaftmonError
 
 _DUE_NS = 3_000_000_000
-"""If no follower has acknowledged the entry by then, the codec cannot read this system's acknowledgements."""
+"""If no follower has acknowledged an entry by then, the codec cannot read this system's acknowledgements."""
 _RESPONSES = "kind IN ('MsgAppResp', 'MsgHeartbeatResp') AND NOT reject"
 _APPENDED = """
     SELECT grp, max(last_index), max(EXISTS (SELECT 1 FROM entries WHERE message = messages.id AND instr(key, :key)))
@@ -30,6 +30,7 @@ _FOLLOWERS = f"""
     SELECT source FROM messages WHERE grp = :group AND {_RESPONSES}
     GROUP BY source HAVING max(log_index) >= :index AND max(time_ns) >= :since_ns
 """
+_ANY_FOLLOWER = f"SELECT source FROM messages WHERE grp = :group AND {_RESPONSES} AND log_index > 0 LIMIT 1"
 _LEADERS = """
     SELECT DISTINCT source FROM messages
     WHERE grp = :group AND kind IN ('MsgApp', 'MsgHeartbeat') AND time_ns >= :since_ns
@@ -49,9 +50,9 @@ class _Position(NamedTuple):
 class Acknowledgements:
     """Follows the probe that was written after ``since_ns``. If it ``is_waived``, the commit index stands for it.
 
-    ``nodes`` have that entry: they acknowledged it, or sent it as the leader. It stays empty until a follower is among
-    them, which shows that this system's acknowledgements can be read at all. ``replicas`` are then all nodes that must
-    have the entry, or None if every voter must.
+    ``nodes`` have that entry: they acknowledged it, or sent it as the leader. It stays empty unless some follower has
+    ever acknowledged an entry, which shows that this system's acknowledgements can be read. ``replicas`` are then all
+    nodes that must have the entry, or None if every voter must.
     """
 
     def __init__(self, cluster: Cluster, since_ns: int, *, is_waived: bool, has_standbys: bool) -> None:
@@ -94,8 +95,8 @@ class Acknowledgements:
             parameters = {"group": position.group, "index": position.log_index, "since_ns": since_ns}
             return {node for (node,) in database.execute(query, parameters)}
 
-        if followers := select_nodes(_FOLLOWERS, self._since_ns):
-            self.nodes = followers | select_nodes(_LEADERS, self._since_ns)
+        if select_nodes(_ANY_FOLLOWER, 0):
+            self.nodes = select_nodes(_FOLLOWERS, self._since_ns) | select_nodes(_LEADERS, self._since_ns)
             # A leader chooses and replaces its standbys at any time, so only its present choice counts.
             if self._has_standbys:
                 self.replicas = select_nodes(_PARTICIPANTS, self._since_ns)

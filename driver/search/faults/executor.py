@@ -182,6 +182,8 @@ class FaultExecutor:
         """
         if must_recover and not self._describe_first_exit():
             has_recovered = run.check_voters().has_passed
+            if not self._must_recover():  # a rule has begun to act meanwhile
+                run.note_final_check(None)
         else:
             has_recovered = bool(until(lambda: self._describe_first_exit() or self._all_serve(), _RECOVER_S))
         return self._describe_first_exit() or (None if has_recovered else "not every node serves after the heal")

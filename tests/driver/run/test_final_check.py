@@ -138,6 +138,12 @@ def test_no_acknowledgement_is_required_if_the_codec_shows_none(cluster, wire):
     assert list_evidence(check(cluster)) == [Evidence.UNAVAILABLE] * 3
 
 
+def test_a_leader_that_commits_alone_is_no_evidence_for_its_followers(cluster, wire):
+    wire("n1<-n2", 4, is_old=True)
+    wire("n1->n2", 9)
+    assert check(cluster).list_failed() == ["n2", "n3"]
+
+
 def test_a_late_recorder_is_no_evidence(cluster, wire, monkeypatch):
     monkeypatch.setattr(acknowledgements, "caught_up", lambda _folder: False)
     record = check(cluster)

@@ -142,6 +142,28 @@ def test_a_killed_node_comes_back_only_as_a_member_that_promises_to(create, kill
         assert run.facts.running == running
 
 
+@pytest.mark.parametrize(
+    ("refusals", "pin", "restarts", "is_known"),
+    [
+        ({"n2": "no"}, None, False, True),
+        ({"n2": "no"}, None, True, None),
+        ({}, None, True, False),
+        ({}, "n1", False, None),
+    ],
+)
+def test_the_first_clients_show_whether_all_nodes_are_meant_to_serve(
+    simulated_run, create, refusals, pin, restarts, is_known
+):
+    simulated_run.fleet.refusals = lambda: refusals
+    with create() as run:
+        if restarts:
+            run.cluster.kill("n2")
+            run.cluster.start("n2")
+        run.connect(LoadSpec(pin=pin))
+
+        assert run.cluster.has_refusing_nodes is is_known
+
+
 def test_settling_revives_no_node_that_has_failed_by_itself(simulation, create):
     with create() as run:
         simulation.crash("n3")
