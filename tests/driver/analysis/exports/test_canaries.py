@@ -17,11 +17,19 @@ import zipfile
 import zlib
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from raftmon.driver.analysis.exports.archive import unpack
+from raftmon.driver.analysis.verdict.judge import judge
 from raftmon.driver.cli import main
+from raftmon.driver.storage import shared_copy
+from raftmon.driver.storage.private_data import is_private
+from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.results import ExitKind, ExitRow
+from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, find_run
+from raftmon.driver.storage.valid import Valid
 from raftmon.examples import recording
 from tests.support.command_line import raftmon
 
@@ -174,6 +182,13 @@ def test_nothing_of_a_program_or_a_rules_option_is_shared_from_a_test(tmp_path, 
     assert (status, "test_it failed" in verdict) == (1, True), verdict
 
 
+@pytest.mark.cluster(nodes=1)
+def test_code_on_a_host_makes_the_run_private(cluster):
+    assert not is_private(Recording(cluster.inner.folder))
+    with cluster.on("c1"):
+        assert is_private(Recording(cluster.inner.folder))
+
+
 @pytest.mark.servers
 @pytest.mark.sandbox
 def test_no_value_of_a_rules_option_is_shared(tmp_path, capsys):
@@ -251,6 +266,22 @@ def test_what_is_not_listed_is_left_out_and_the_rest_is_read(private_run, tmp_pa
     copy = unpack(shared / "zip", tmp_path / "unpacked").path
     assert say(capsys, "check", copy)[0] == 0
     assert say(capsys, "timeline", copy) == say(capsys, "timeline", run.path)
+
+
+@pytest.mark.slow
+def test_a_fact_that_is_not_listed_leaves_the_verdict_as_it_is(private_run, monkeypatch):
+    crash = ExitRow("n1", "n1", 1, 2, ExitKind.BY_ITSELF, 0.0, stayed_down=False)
+    facts = {"running": ["n1", "n2", "n3"], "exits": [msgspec.to_builtins(crash)], "settled_checks": []}
+    private_run.save(RESULTS, private_run.read(RESULTS) | facts)
+    save_results(private_run, judge(Recording(private_run)))
+    assert Recording(private_run).results.valid is Valid.NO
+
+    select = shared_copy._RECORDS[RESULTS]
+    unlisted = {RESULTS: lambda results: {name: value for name, value in select(results).items() if name not in facts}}
+    monkeypatch.setattr(shared_copy, "_RECORDS", shared_copy._RECORDS | unlisted)
+    with shared_copy.open_shared(private_run) as shared:
+        assert not Recording(shared.folder).facts.exits
+        assert judge(Recording(shared.folder)).valid is Valid.NO
 
 
 @pytest.mark.slow
