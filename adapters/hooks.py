@@ -21,6 +21,9 @@ _FAULT_PHRASES = {CRASH: "a crash", CRASH_OF_MOST: "a crash of most nodes", POWE
 DAMAGE = "damage"
 UNCLEAR = "unclear"
 """Other faults: nodes may stop permanently, or it is unknown whether the system has to survive them."""
+ASKS_FOR_CREDENTIALS = "the server asks for credentials"
+QUOTA_IS_FULL = "the quota that was set is full"
+"""The results of ``find_waiver``."""
 LOCAL_READS = "local-reads"
 """The checker that replaces ``register`` in the ``promises`` of a system whose reads may be stale."""
 
@@ -100,8 +103,8 @@ class AdapterHooks:
         the names of the flags with which a node rewrites its log, against Raft's rules
     ``list_alarms(node, timeout_s)``
         the names of the alarms that a node reports
-    ``find_waiver(error)``
-        why the server may refuse the write of the final check with this error: it asks for credentials, or a quota that
+    ``find_waiver(node, error, timeout_s)``
+        why a node may refuse the write of the final check with this error: it asks for credentials, or a quota that
         the user has set is full; an empty text for any other error
     ``secret_options``
         an attribute of the class: options that are secret although their names do not say so, such as ``("pin",)``;
@@ -145,7 +148,7 @@ class AdapterHooks:
     node_flags_option: str = "server_flags"
     forcing_flags: Collection[str] = ()
     list_alarms: Any = lambda _node, _timeout_s: ()
-    find_waiver: Any = lambda _error: ""
+    find_waiver: Any = lambda _node, _error, _timeout_s: ""
     secret_options: Collection[str] = ()
     has_secrets: bool = False
     login_masks: Mapping[bytes, bytes] = field(default_factory=dict)

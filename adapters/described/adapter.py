@@ -29,7 +29,7 @@ from raftmon.adapters.described.templates import (
 )
 from raftmon.adapters.described.transports import CommandRequest, HttpRequest, LineRequest, RequestTemplate
 from raftmon.adapters.file_check import DOUBT_FILE, OTHER_STATUS_FILE, OUTRANKED_FILE, UNSEEN_STATUS_FILE, LogView
-from raftmon.adapters.hooks import SURVIVES
+from raftmon.adapters.hooks import ASKS_FOR_CREDENTIALS, SURVIVES
 from raftmon.adapters.options import Options
 from raftmon.adapters.polling import ask_until
 from raftmon.adapters.raft_traits import RaftTraits
@@ -163,6 +163,10 @@ class DescribedAdapter:
             return True
 
         return ask_until(probe, timeout_s, _POLL_S)
+
+    def find_waiver(self, node: Host, error: str, timeout_s: float) -> str:
+        """See ``AdapterHooks``. The client quotes a response from its status on."""
+        return ASKS_FOR_CREDENTIALS if re.search(r"""answered put with ['"]401\b""", error) else ""
 
     def list_own_ports(self, topology: Topology) -> dict[Host, set[int]]:
         """See ``DescribedByFile``."""

@@ -18,7 +18,7 @@ from redis.exceptions import RedisError
 
 from raftmon.adapters.base import Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
-from raftmon.adapters.hooks import CRASH
+from raftmon.adapters.hooks import ASKS_FOR_CREDENTIALS, CRASH, QUOTA_IS_FULL
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.polling import ask_until
 from raftmon.adapters.redis.client import CHANGED, CLIENT_PORT, GROUP, SENTINEL_PORT, RedisClient, ask_once, pairs
@@ -45,6 +45,12 @@ class RedisServers:
         self._min_replicas = given.number("min_replicas", 0)
         self._wait = int(given.number("wait", 0) or 0)
         self._fsync = given.choice("fsync", "always", "everysec", "no")
+
+    def find_waiver(self, node: Host, error: str, timeout_s: float) -> str:
+        """See ``AdapterHooks``. Redis has neither a password nor a limit of memory unless the user sets one."""
+        if "Authentication required" in error:
+            return ASKS_FOR_CREDENTIALS
+        return QUOTA_IS_FULL if "'maxmemory'" in error else ""
 
     def _write_server_config(self, node: Host, data: Path, port: int, *more: str) -> str:
         """Write a server's configuration file into its folder, unless it exists, and return its path."""

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from raftmon.adapters.capabilities import Hash, Inspect
-from raftmon.adapters.hooks import hooks
+from raftmon.adapters.hooks import has_local_reads, hooks
 from raftmon.adapters.registry import has_registers
 from raftmon.driver.run.clients.worker import is_refusal
 from raftmon.driver.run.cluster.acknowledgements import Acknowledgements
@@ -49,6 +49,7 @@ class _Voter:
     serves: bool = False
     has_read: bool = False
     is_refusing: bool = False
+    refuses_local_reads: bool = False
     evidence: Evidence | None = None
     error: str = ""
 
@@ -77,6 +78,8 @@ class FinalChecker:
         self._has_registers = has_registers(cluster.system)
 
         self._voters = {node: _Voter() for node in cluster.list_voting_members()}
+        self._non_voters: list[str] = []
+        self._ask_each(self._add_if_voter, [node for node in cluster.alive() if node not in self._voters])
         self._write_count = 0
         self._next_write_s = 0.0
         self._write_error = ""
@@ -117,6 +120,7 @@ class FinalChecker:
             waited_s=round((time.monotonic_ns() - began_ns) / 1e9, 1),
             voters={node: self._conclude_voter(node) for node in running},
             absent=self._list_absent(),
+            non_voters=sorted(self._non_voters),
             write_error=self._write_error if running and self.committed_s is None else "",
             has_read=self.committed_s is not None and not self._waiver,
             waiver=self._waiver,
@@ -147,14 +151,21 @@ class FinalChecker:
     def _has_majority(self) -> bool:
         return 2 * len(self._voters.keys() & self._cluster.alive()) > len(self._voters)
 
+    # A test may have changed the members with the system's own tools, which only the other nodes know.
+
+    def _add_if_voter(self, node: str) -> None:
+        if set(self._cluster.list_reported_roles(node)) == {VOTER}:
+            self._voters[node] = _Voter()
+
     def _forget_non_voters(self, nodes: Sequence[str]) -> None:
-        """A test may have removed or demoted a member with the system's own tools, which only the others know."""
-
         def forget_unless_voter(node: str) -> None:
-            if set(self._cluster.list_reported_roles(node)) - {VOTER}:
+            roles = self._cluster.list_reported_roles(node)
+            if roles and VOTER not in roles:
                 del self._voters[node]
+                self._non_voters.append(node)
 
-        self._ask_each(forget_unless_voter, nodes)
+        if not self._has_standbys:  # these are no members either, and must serve all the same
+            self._ask_each(forget_unless_voter, nodes)
 
     def _ask_each(self, ask: Callable[[str], None], nodes: Sequence[str]) -> None:
         with ThreadPoolExecutor(max(len(nodes), 1)) as pool:
@@ -164,7 +175,8 @@ class FinalChecker:
 
     def _list_unmet(self, node: str) -> tuple[Duty, ...]:
         voter = self._voters[node]
-        unmet = [] if voter.serves else [Duty.SERVE]
+        # A node may prove that it is ready by the very write or read that is waived.
+        unmet = [] if voter.serves or (self._waiver and voter.evidence) else [Duty.SERVE]
         if self.committed_s is not None:
             if not (voter.evidence or self._find_reason_not_to_ask(node)):
                 unmet.append(Duty.HOLD_WRITE)
@@ -176,13 +188,17 @@ class FinalChecker:
         """Return why a voter need not show that it has the write, or None if it must."""
         if len(self._voters) == 1 and self._has_registers:
             return Evidence.ONLY_VOTER
-        if not any(voter.evidence for voter in self._voters.values()):
-            return None if self._acknowledgements and self._acknowledgements.are_due else Evidence.UNAVAILABLE
 
-        replicas = None if self._acknowledgements is None else self._acknowledgements.replicas
-        if replicas is not None:
-            return None if node in replicas else Evidence.NO_REPLICA
-        return Evidence.UNAVAILABLE if self._has_standbys else None
+        wire = self._acknowledgements
+        if wire is not None and wire.nodes:
+            return None if wire.replicas is None or node in wire.replicas else Evidence.NO_REPLICA
+        if wire is not None and wire.are_due:
+            return None
+
+        # If the ordinary read of a TOML file is local, only the leader may answer it.
+        is_refused = self._voters[node].refuses_local_reads and has_local_reads(self._cluster.adapter)
+        is_offered = any(voter.evidence for voter in self._voters.values())
+        return None if is_offered and not (is_refused or self._has_standbys) else Evidence.UNAVAILABLE
 
     @property
     def _has_standbys(self) -> bool:
@@ -217,7 +233,7 @@ class FinalChecker:
         has_registers, error = attempt(partial(self._probe.write, node), ())
         if error is not None:
             self._write_error = _shorten(error)
-            self._waiver = self._cluster.find_waiver(str(error))
+            self._waiver = self._cluster.find_waiver(str(error), self._timeout_s)
             if not self._waiver:
                 self._on_failed_write(node, call_ns, error)
                 return
@@ -240,8 +256,11 @@ class FinalChecker:
             voter.has_read = bool(is_returned)
             voter.is_refusing = error is not None and is_refusal(error, time.monotonic() - began_s)
             voter.error = "it returned another value" if error is None else _shorten(error)
-        if voter.evidence is None and attempt(partial(self._probe.is_stored_by, node), ())[0]:
-            voter.evidence = Evidence.LOCAL_READ
+        if voter.evidence is None:
+            began_s = time.monotonic()
+            is_stored, error = attempt(partial(self._probe.is_stored_by, node), ())
+            voter.evidence = Evidence.LOCAL_READ if is_stored else None
+            voter.refuses_local_reads = error is not None and is_refusal(error, time.monotonic() - began_s)
 
     def _consult_wire(self) -> None:
         assert self._acknowledgements is not None

@@ -90,7 +90,7 @@ class Run:
         self.load: LoadSpec | None = None
         self.response_s = _RESPONSE_S
         self.healers: list[Callable[[], None]] = []
-        self._final_read_count = 0
+        self._final_reads_ns: list[int] = []  # when each round of them ended
         self._fleet: ClientFleet | None = None
         self._is_connected = False
         self._begin_ns: int | None = None  # of the timed load that is working
@@ -293,8 +293,11 @@ class Run:
 
     # The end.
 
-    def settle(self) -> None:
-        """End all that is still in force, and record the evidence that every voter works, and the data of each."""
+    def settle(self, *, owes_data: Callable[[], bool] = lambda: False) -> None:
+        """End all that is still in force, and record the evidence that every voter works, and the data of each.
+
+        If the cluster still ``owes_data`` that the final reads have seen, a later restart makes them be repeated.
+        """
         self.lift_rules("for the recovery and the final reads")
         self.heal()
         if self.cluster.topology.nodes:
@@ -302,7 +305,7 @@ class Run:
             self.check_voters()
             if self.facts.leader_before is not None and self.facts.leader_after is None:
                 self.note_last_leader(LEADER_S if self.facts.health_after else 0.0)
-        if self.load is not None and self._lacks_final_reads():
+        if self.load is not None and self._lacks_final_reads(self.load, owes_data=owes_data):
             self.read_back(self.load)  # a lost write shows only if it is read
         self.compare_stores()
 
@@ -329,10 +332,19 @@ class Run:
         members = {node for node in dead - cluster.gone if cluster.member_roles.get(node) != REMOVED}
         return dead - {node for node in members if REMOVED not in cluster.list_reported_roles(node)}
 
-    def _lacks_final_reads(self) -> bool:
-        """Whether the final reads are still to be made, or were made while a fault kept a node from answering."""
+    def _lacks_final_reads(self, load: LoadSpec, *, owes_data: Callable[[], bool]) -> bool:
+        """Whether the final reads are still to be made, were hindered by a fault, or came before a restart."""
         reads, check = self.facts.final_reads, self.facts.final_check
-        return not reads.wanted or (bool(reads.error) and not (check and check.waiver))
+        if not reads.wanted:
+            return True
+        if check is not None and check.waiver:
+            return False
+        is_outdated = max(self.cluster.restarted().values(), default=0) > self._final_reads_ns[-1]
+        if is_outdated and owes_data():
+            calls = final_reads.list_final_calls(workload(load.workload, load.parameters), self.folder.history)
+            if all(call.f == "read" for call in calls):  # the final calls of a queue have emptied it
+                return True
+        return bool(reads.error)
 
     def lift_rules(self, purpose: str) -> None:
         """Take the user's rules out of force, and revive the nodes that they killed or paused."""
@@ -372,9 +384,9 @@ class Run:
             random=Random(f"{load.seed} last reads"),
             say=self.progress.event,
             most_s=topology.allow_for_latency(most_s, round_trips=30),
-            repetition=self._final_read_count,
+            repetition=len(self._final_reads_ns),
         )
-        self._final_read_count += 1
+        self._final_reads_ns.append(time.monotonic_ns())
 
     def compare_stores(self, timeout_s: float | None = None) -> None:
         """Record the hash of each voter's data, in place of earlier ones."""

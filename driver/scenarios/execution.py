@@ -12,6 +12,7 @@ import msgspec
 from raftmon.adapters.registry import with_servers
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
 from raftmon.driver.analysis.verdict.judge import judge
+from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, Play
@@ -170,7 +171,8 @@ class ScenarioExecution:
         results.scenario = self._make_row(result)
         save_results(folder, results)
         # Remove the nodes' data unless it is evidence. Three nodes of etcd leave 370 MB, most of it zeros.
-        tidy(folder, valid=result["outcome"] == AttemptOutcome.NOT_SHOWN, keep=False)
+        is_clean = result["outcome"] == AttemptOutcome.NOT_SHOWN and results.valid is not Valid.NO
+        tidy(folder, valid=is_clean, keep=False)
 
     def _make_row(self, result: AttemptResult) -> ScenarioRow:
         scenario = self.scenario

@@ -34,7 +34,7 @@ from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.rule_owners import is_user_rule
 from raftmon.driver.testing.clients_fixture import TestClients
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.judging import complete_facts, is_fault_in_force
+from raftmon.driver.testing.judging import complete_facts, is_fault_in_force, settle_test
 from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.recorded_client import RecordedClient
 from raftmon.driver.testing.run_warnings import Notice
@@ -225,18 +225,20 @@ class Stage:
     def settle(self) -> str | None:
         """End as every run does, after ``play`` has shown no bug. Return what its last ``broken`` finds then.
 
-        Raises CouldNotSetUp if that cannot decide whether a node has failed.
+        Raises CouldNotSetUp if a user's scenario has left a cluster that may not work, because "not shown" would hide
+        that. raftmon's own scenarios each ask about one bug, and their runs keep that verdict.
         """
-        self._run.settle()
-        if self._last_check is None:
-            return None
-        if finding := self._last_check():
+        settle_test(self.cluster)
+        if self._last_check is not None and (finding := self._last_check()):
             return finding
 
-        recording = self._run.open_recording()
-        recording.facts.liberties = self.cluster.activity.liberties
-        for result in run_checks(recording, (), only=[RECOVERY]).results:
-            raise CouldNotSetUp(result.sentence)
+        check = self._run.facts.final_check
+        has_failed = check is not None and bool(check.write_error or check.list_failed())
+        if self._last_check is not None or (has_failed and self._scenario_folder is not None):
+            recording = self._run.open_recording()
+            recording.facts.liberties = self.cluster.activity.liberties
+            for result in run_checks(recording, (), only=[RECOVERY]).results:
+                raise CouldNotSetUp(result.sentence)
         return None
 
     def _is_hindered(self) -> bool:

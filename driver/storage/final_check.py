@@ -43,6 +43,7 @@ class FinalCheck(Struct, frozen=True, kw_only=True, omit_defaults=True):
     waited_s: float
     voters: dict[str, VoterCheck] = {}  # those that ran
     absent: list[str] = []  # the voters that did not run, or were declared gone
+    non_voters: list[str] = []  # the former voters that the others report as removed, or as learners
     write_error: str = ""  # the last failure, if no write was committed
     has_read: bool = False  # whether a write was committed, and the voters were asked to read it
     waiver: str = ""  # why the server need not accept the write or the read

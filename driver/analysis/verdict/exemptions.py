@@ -110,15 +110,10 @@ def _exempt_removals(recording: Recording) -> Iterator[Exemption]:
                 until_ns = min((start_ns for start_ns in starts_ns if start_ns > removed_ns), default=None)
                 yield Exemption(fault.name, (Scope.EXITS,), (node,), removed_ns, is_declared=True, until_ns=until_ns)
 
-    if (unnamed_ns := find_unnamed_removal_ns(recording)) != NEVER and not _has_dropped_voter(recording):
+    check = recording.facts.final_check
+    if (unnamed_ns := find_unnamed_removal_ns(recording)) != NEVER and not (check and check.non_voters):
         cause = "the removal of a member by another tool"
         yield Exemption(cause, (Scope.FINAL_CHECK,), (), unnamed_ns, is_declared=False)
-
-
-def _has_dropped_voter(recording: Recording) -> bool:
-    """Whether the nodes have told the final check who was removed."""
-    check = recording.facts.final_check
-    return check is not None and not {*check.voters, *check.absent}.issuperset(recording.config.nodes)
 
 
 def _exempt_failed_faults(faults: Iterable[FaultRecord]) -> Iterator[Exemption]:

@@ -68,6 +68,8 @@ def _describe_unchecked_nodes(check: FinalCheck) -> Iterator[str]:
         return
     if check.absent:
         yield f"{enumerated(check.absent)} did not take part in the final check"
+    if check.non_voters:
+        yield f"the other nodes no longer count {enumerated(check.non_voters)} among the voters, so no check was made"
     if check.waiver:
         yield f"no write was required at the end, because {check.waiver}"
     if unchecked := [node for node, voter in check.voters.items() if voter.evidence is Evidence.UNAVAILABLE]:

@@ -169,9 +169,7 @@ class FaultExecutor:
     def _must_recover(self) -> bool:
         """Whether all nodes have to serve again after the faults so far."""
         config = self._plan.config
-        may_be_hindered = any("@" not in rule for rule in config.rules)
-        if config.rules or config.scripts:
-            may_be_hindered |= has_lasting_rules(self._cluster)
+        may_be_hindered = bool(config.rules or config.scripts) and has_lasting_rules(self._cluster)
         survives = hooks(self._cluster.adapter).survives
         return not (config.allow_crash or may_be_hindered or exceeds_promises(self._faults, config.nodes, survives))
 

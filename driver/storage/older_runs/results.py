@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from numbers import Real
 from typing import TYPE_CHECKING, Any
 
@@ -69,13 +69,21 @@ def upgrade_results(content: Mapping[str, Any], read_history: Callable[[], Histo
     _upgrade_rows(results, "outages", lambda row: _upgrade_outage(row, results))
     if "settled_checks" not in results and results.get("checkers"):
         results["settled_checks"] = list(_CHECKS_OF_FACTS)  # earlier releases stored too few facts to repeat them
-    match content:
-        case {"test": {"left_out": list(left_out)}, "checkers": dict()} if "final_check" not in content:
-            # Those releases left out checks that today's rules would make.
-            results["settled_checks"] = [*results.get("settled_checks", ()), *map(str, left_out)]
+    if "final_check" not in content and isinstance(results.get("settled_checks"), list):
+        results["settled_checks"] = [*results["settled_checks"], *_list_waived_checks(content)]
     if "notes" not in results:
         results["notes"] = _find_notes(results, checker_by_sentence)
     return results
+
+
+def _list_waived_checks(results: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the checks that the rules up to format 3 did not hold against a run. Today's would only doubt it."""
+    match results:
+        case {"test": {"left_out": list(left_out)}}:
+            yield from map(str, left_out)
+    match results:
+        case {"checkers": dict(checkers)} if checkers and "recovery" not in checkers and not results.get("not_serving"):
+            yield "recovery"
 
 
 def upgrade_facts(content: Mapping[str, Any], read_history: Callable[[], History]) -> dict[str, Any]:
@@ -104,8 +112,19 @@ def _derive_final_check(facts: Mapping[str, Any]) -> dict[str, Any] | None:
                     "began_ns": facts.get("ended_ns") or 0,
                     "waited_s": next(iter(silent.values()), 0.0),
                     "voters": {node: {"unmet": ["serve"] if node in silent else []} for node in map(str, running)},
+                    "absent": [node for node in _list_known_nodes(facts) if node not in running],
                 }
     return None
+
+
+def _list_known_nodes(facts: Mapping[str, Any]) -> list[str]:
+    """Return the first members if the facts are part of results, and else the nodes that have ended."""
+    match facts:
+        case {"config": {"nodes": int(count)}}:
+            return [f"n{number}" for number in range(1, count + 1)]
+        case {"exits": list(exits)}:
+            return sorted({str(row.get("node")) for row in exits if isinstance(row, dict)})
+    return []
 
 
 def _upgrade_rows(content: dict[str, Any], name: str, upgrade: Callable[[dict[str, Any]], dict[str, Any]]) -> None:

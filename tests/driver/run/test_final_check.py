@@ -187,7 +187,7 @@ def test_after_a_waiver_each_voter_must_have_the_commit_index(simulation, cluste
     system = simulation.system
     fail_calls(system, "write", Definite("no user"))
     fail_calls(system, "read", Definite("no user"))
-    system.find_waiver = lambda error: "it asks for credentials" if error == "no user" else ""
+    system.find_waiver = lambda _node, error, _timeout_s: "it asks for credentials" if error == "no user" else ""
     offer_stores(system, "contents", stale)
 
     record = check(cluster)
@@ -247,14 +247,39 @@ def test_an_added_voter_is_checked_and_a_learner_is_not(simulation, cluster):
     assert check(cluster).list_failed() == ["n4"]
 
 
-def test_a_node_that_the_others_have_removed_is_no_voter(simulation, cluster):
-    cluster.list_reported_roles = lambda _node: ["voter", "removed"]
+@pytest.mark.parametrize(
+    ("roles", "most_voters", "failed"),
+    [(["removed", "learner"], None, []), (["voter", "removed"], None, ["n2"]), (["removed"] * 2, 2, ["n2"])],
+)
+def test_a_node_is_no_voter_only_if_all_others_say_so(simulation, cluster, roles, most_voters, failed):
+    cluster.list_reported_roles = lambda _node: roles
+    simulation.system.most_voters = most_voters
     simulation.system.ready_at_s.update(n2=inf)
 
     record = check(cluster)
 
-    assert record.has_passed
-    assert list(record.voters) == ["n1", "n3"]
+    assert (record.list_failed(), record.non_voters) == (failed, [] if failed else ["n2"])
+
+
+def test_a_voter_that_another_tool_has_added_is_checked(simulation, cluster):
+    cluster.start_fresh("n4", [*NODES, "n4"])
+    cluster.list_reported_roles = lambda _node: ["voter"]
+    simulation.system.ready_at_s.update(n4=inf)
+
+    assert check(cluster).list_failed() == ["n4"]
+
+
+@pytest.mark.parametrize(("promises", "failed"), [({"register": "local-reads"}, []), ({}, ["n2", "n3"])])
+def test_followers_need_not_answer_an_ordinary_read_by_themselves(simulation, cluster, promises, failed):
+    def read_local(node, _topology, key, _timeout_s):
+        if node.name != "n1":
+            raise Definite("not the leader")
+        return simulation.system.values[key]
+
+    simulation.system.read_local = read_local
+    simulation.system.promises = promises
+
+    assert check(cluster).list_failed() == failed
 
 
 @pytest.mark.parametrize(("dead", "checked"), [(["n3"], ["n1", "n2"]), (["n2", "n3"], [])])

@@ -5,6 +5,7 @@ import time
 import pytest
 
 from raftmon.driver.storage.final_check import Evidence
+from raftmon.driver.testing.judging import settle_test
 from raftmon.driver.testing.scripts.raft.members import add_spare
 from raftmon.testing import Definite, Indefinite, under_load
 
@@ -38,6 +39,16 @@ def test_final_reads_that_a_lost_quorum_prevented_are_repeated(cluster, clients,
     monkeypatch.undo()
     assert settle(cluster).has_passed
     assert not cluster.run.facts.final_reads.unread
+
+
+def test_the_data_is_read_again_after_a_later_restart(cluster, clients, history):
+    clients.work(0.5, rate=30)
+    count = len(history.operations())
+    cluster.kill("all")
+
+    settle_test(cluster)
+
+    assert len(history.operations()) == count + 3 * cluster.run.facts.final_reads.wanted
 
 
 def test_a_load_that_ends_in_a_partition_is_healed(cluster, clients):

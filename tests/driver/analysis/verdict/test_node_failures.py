@@ -391,6 +391,14 @@ def test_a_voter_that_did_not_serve_in_a_run_of_format_3_has_failed():
     assert result.sentence.startswith("invalid: n2 ran at the end, and did not serve within 9 s")
 
 
+def test_a_run_of_format_3_whose_majority_was_damaged_accuses_no_node():
+    silent = dict.fromkeys(NODES, 60.0)
+    stored = {"running": list(NODES), "not_serving": silent, "liberties": None, "config": {"nodes": 5}}
+    facts = RunFacts(**make_results(stored).list_facts() | {"faults": [fault("wal-truncate", "n3", "n4", "n5")]})
+    (answer,) = check_recovery(make_recording(facts, {"nodes": dict.fromkeys([*NODES, "n4", "n5"], ("", None))}))
+    assert not isinstance(answer, Result)
+
+
 def test_the_facts_of_an_earlier_release_have_their_exits():
     facts = make_results({"stayed_down": [{"node": "n2", "program": "n2", "at_ns": S}]})
     assert judged(seen={"exits": facts.exits})[0] is Valid.NO
