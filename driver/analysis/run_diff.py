@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import sqlite3
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from raftmon.driver.analysis.account.reading import require_raft
@@ -60,16 +60,16 @@ def _injected_faults(results: Results) -> list[tuple[str, float]]:
 
 
 def _compare_messages(before: Recording, after: Recording) -> Iterator[str]:
-    """Yield how the leaders and the rare messages differ, after matching the nodes of the runs by their roles."""
+    """Yield how the leaders differ, and how the rare messages do after the nodes were matched by their roles."""
     try:
         old, new = require_raft(before), require_raft(after)
         was = rare_messages(before.messages)
         now = rare_messages(after.messages)
-        names = likeliest_naming(was, now)
-        moved = [f"{old_name} of then is {name} now" for old_name, name in names.items() if old_name != name]
-        if moved:
-            yield f"nodes swapped roles: {', '.join(moved)}"
-        yield from _compare_leaders(old, new, names)
+        yield from _compare_leaders(old, new)
+        first_leaders = {before.node: after.node for before, after in zip(old.leaders[:1], new.leaders, strict=False)}
+        names = likeliest_naming(was, now, first_leaders)
+        if moved := [f"{old_name} of then with {name}" for old_name, name in names.items() if old_name != name]:
+            yield f"the messages are compared under other names: {', '.join(moved)}"
         yield from _compare_sequences(list(_renamed(was, names)), now)
     except (RaftmonError, sqlite3.Error) as error:
         yield f"the messages could not be compared: {error}"
@@ -89,8 +89,8 @@ def _compare_sequences(old: Sequence[Message], new: Sequence[Message]) -> Iterat
             yield f"{kind}: {new_counts[kind]} messages, there were {old_counts[kind]}"
 
 
-def _compare_leaders(old: RaftAccount, new: RaftAccount, names: dict[str, str]) -> Iterator[str]:
-    was = [(names.get(each.node, each.node), each.term) for each in old.leaders]
+def _compare_leaders(old: RaftAccount, new: RaftAccount) -> Iterator[str]:
+    was = [(each.node, each.term) for each in old.leaders]
     now = [(each.node, each.term) for each in new.leaders]
     if was != now:
         yield f"leaders: {_format_leaders(now)}; they were {_format_leaders(was)}"
@@ -100,10 +100,10 @@ def _format_leaders(leaders: Sequence[tuple[str, int]]) -> str:
     return ", ".join(f"{node} in term {term}" for node, term in leaders[:8]) or "none"
 
 
-def likeliest_naming(before: Sequence[Message], after: Sequence[Message]) -> dict[str, str]:
+def likeliest_naming(before: Sequence[Message], after: Sequence[Message], fixed: Mapping[str, str]) -> dict[str, str]:
     """Return the renaming of the nodes under which ``before`` agrees with ``after`` for the most messages.
 
-    All permutations are tried. With more than six nodes, each one keeps its name.
+    All permutations that include ``fixed`` are tried. With more than six nodes, each one keeps its name.
     """
     nodes = sorted({name for _, source, target in (*before, *after) for name in (source, target) if name})
     own = {name: name for name in nodes}
@@ -114,7 +114,8 @@ def likeliest_naming(before: Sequence[Message], after: Sequence[Message]) -> dic
         return _common_prefix_length(_renamed(before, names), after)
 
     choices = [dict(zip(nodes, order, strict=True)) for order in itertools.permutations(nodes)]
-    return max((own, *choices), key=count_agreeing)  # the first of equals, so ``own`` if it is as good
+    allowed = [names for names in choices if fixed.items() <= names.items()]
+    return max(allowed, key=count_agreeing, default=own)  # the first of equals, so ``own`` if it is as good
 
 
 def rare_messages(record: sqlite3.Connection) -> list[Message]:

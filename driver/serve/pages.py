@@ -31,6 +31,7 @@ _HEIGHT = 260
 _LEFT = 62
 _BOTTOM = 34
 _TOP = 14
+_COUNTED = ("run", "runs", "states")
 _LINES = (("——", ""), ("– –", "7 4"), ("···", "2 3"), ("–·–", "10 3 2 3"))
 """What the legend shows of the first lines, and their dashes."""
 _SIGNS = {
@@ -63,7 +64,7 @@ def chart(title: str, x_label: str, y_label: str, series: Sequence[ChartSeries])
         up = y / max_y * (_HEIGHT - _BOTTOM - _TOP)
         return _LEFT + across, _HEIGHT - _BOTTOM - up
 
-    parts = _draw_grid(max_x, max_y, to_pixels)
+    parts = _draw_grid(_choose_ticks(max_x, 8, x_label), _choose_ticks(max_y, 5, y_label), to_pixels)
     legend = []
     line_count = 0
     for data in series:
@@ -81,31 +82,35 @@ def chart(title: str, x_label: str, y_label: str, series: Sequence[ChartSeries])
     title = html.escape(title)
     legend_text = html.escape(", ".join(legend))
     return (
-        f"<figure><figcaption>{title} <span>{legend_text}</span></figcaption>"
+        f'<figure tabindex="0"><figcaption>{title} <span>{legend_text}</span></figcaption>'
         f'<svg viewBox="0 0 {_WIDTH} {_HEIGHT}" role="img" aria-label="{title}: {legend_text}">{"".join(parts)}'
         f'<text x="{_WIDTH - 4}" y="{_HEIGHT - 4}" text-anchor="end" class="tick">{html.escape(x_label)}</text>'
         f'<text x="4" y="10" class="tick">{html.escape(y_label)}</text></svg></figure>'
     )
 
 
-def _draw_grid(max_x: float, max_y: float, to_pixels: Callable[[float, float], tuple[float, float]]) -> list[str]:
+def _draw_grid(
+    x_ticks: Sequence[float], y_ticks: Sequence[float], to_pixels: Callable[[float, float], tuple[float, float]]
+) -> list[str]:
     """Return the SVG elements of the vertical and horizontal grid lines, with their labels."""
     parts = []
-    for value in _choose_ticks(max_x, count=8):
+    for value in x_ticks:
         x, y = to_pixels(value, 0)
         parts.append(f'<path d="M{x:.1f} {_TOP}V{y}" class="grid"/>')
         parts.append(f'<text x="{x:.1f}" y="{y + 14}" text-anchor="middle" class="tick">{value:,g}</text>')
-    for value in _choose_ticks(max_y, count=5):
+    for value in y_ticks:
         x, y = to_pixels(0, value)
         parts.append(f'<path d="M{x} {y:.1f}H{_WIDTH - 8}" class="grid"/>')
         parts.append(f'<text x="{x - 6}" y="{y + 4:.1f}" text-anchor="end" class="tick">{value:,g}</text>')
     return parts
 
 
-def _choose_ticks(limit: float, count: int) -> list[float]:
-    """Return round values up to the limit, about ``count`` of them."""
+def _choose_ticks(limit: float, count: int, label: str) -> list[float]:
+    """Return round values up to the limit, about ``count`` of them. An axis that counts has whole numbers."""
     power = 10.0 ** math.floor(math.log10(limit / count))
     step = next(base * power for base in (1, 2, 5, 10) if base * power >= limit / count * 0.999)
+    if label in _COUNTED:
+        step = max(step, 1)
     return [n * step for n in range(int(limit / step) + 1)]
 
 

@@ -133,8 +133,16 @@ def _list_lags(raft: RaftAccount) -> Iterator[Obstacle]:
     commits = [0, *itertools.accumulate((each.commit for each in requests), max)]
     matches: dict[str, int] = {}
     behind: dict[str, TimedFact] = {}
-    for burst in (each for each in raft.bursts if each.kind in RESPONSES):
+    led_terms: dict[str, int] = {}
+    for burst in raft.bursts:
         node = burst.source
+        if burst.kind in LEADER_KINDS and burst.term > led_terms.get(node, -1):
+            # A leader has all committed entries, whatever it acknowledged as a follower.
+            led_terms[node] = burst.term
+            matches.pop(node, None)
+            behind.pop(node, None)
+        if burst.kind not in RESPONSES or 0 < burst.term <= led_terms.get(node, 0):
+            continue
         if burst.kind == "MsgAppResp":
             if burst.entry and not burst.reject:
                 matches[node] = burst.entry

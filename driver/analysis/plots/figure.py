@@ -32,6 +32,7 @@ _AXIS_HEIGHT = 50
 _LETTER_WIDTH = 6.8  # an upper estimate, because the viewer chooses the font
 _MOST_TITLE_LINES = 3
 _FAULT = "#f3dcbc"
+_FAULT_INDENT = 2
 _OTHER_RUNS = "#9db4c4"
 _P99 = {"stroke": svg.INK, "stroke_width": "0.7"}
 _MAIN = {"stroke": svg.BLUE, "stroke_width": "1.8"}
@@ -154,13 +155,14 @@ class _PanelDrawing:
 
         if others:
             for number, run in enumerate(runs, 1):
-                middle = self._add_lane(f"{'* ' if run.has_warning else ''}run {number}")
-                self.parts += [
-                    *self._draw_faults(run.course, middle - 5, 10),
-                    *self._draw_elections(run.course, middle),
-                ]
+                name = f"{'* ' if run.has_warning else ''}run {number}"
+                middle = self._add_fault_lanes(name, [fault._replace(label="") for fault in run.course.faults])
+                self.parts += self._draw_elections(run.course, middle)
         else:
-            self._add_labelled_lanes(has_warning=runs[0].has_warning)
+            self._add_fault_lanes("* faults" if runs[0].has_warning else "faults", self._first.faults)
+            middle = self._add_lane("elections")
+            self.parts += self._draw_labels(self._first.leaders, middle, indent=6)
+            self.parts += self._draw_elections(self._first, middle)
         self.bottom += _GAP / 2
         self._add_strip("unknown", lambda run: run.unknown, svg.INK)
         self._add_strip("failed", lambda run: run.failed, svg.RED)
@@ -179,13 +181,33 @@ class _PanelDrawing:
         self.parts.append(draw_line(self._time.origin, self.bottom, self._time.end, self.bottom, svg.GRID))
         return middle
 
-    def _add_labelled_lanes(self, *, has_warning: bool) -> None:
-        middle = self._add_lane("* faults" if has_warning else "faults")
-        self.parts += self._draw_faults(self._first, middle - 6, 12)
-        self.parts += self._draw_labels(self._first.faults, middle, indent=2)
-        middle = self._add_lane("elections")
-        self.parts += self._draw_labels(self._first.leaders, middle, indent=6)
-        self.parts += self._draw_elections(self._first, middle)
+    def _add_fault_lanes(self, name: str, faults: Sequence[PlotMark]) -> float:
+        """Add as many lanes as the faults need, and return the height of the first one's middle."""
+        middles = []
+        for lane in self._assign_lanes(faults):
+            middle = self._add_lane("" if middles else name)
+            self.parts += [*self._draw_bands(lane, middle - 6, 12), *self._draw_labels(lane, middle, _FAULT_INDENT)]
+            middles.append(middle)
+        return middles[0]
+
+    def _assign_lanes(self, faults: Sequence[PlotMark]) -> list[list[PlotMark]]:
+        """Put each fault into the first lane in which it neither overlaps another one nor covers its name."""
+        lanes: list[list[PlotMark]] = [[]]
+        for fault in sorted(faults):
+            lane = next((lane for lane in lanes if not lane or self._may_follow(lane[-1], fault)), None)
+            if lane is None:
+                lanes.append([fault])
+            else:
+                lane.append(fault)
+        return lanes
+
+    def _may_follow(self, earlier: PlotMark, fault: PlotMark) -> bool:
+        """Whether two faults can be neighbours in a lane. If they have one name, the first label serves both."""
+        if fault.start_s < earlier.stop_s:
+            return False
+        left = min(self._time.place(fault.start_s), self._place_label(fault, _FAULT_INDENT)[0])
+        taken = max(self._time.place(earlier.stop_s) + _FAULT_INDENT, self._place_label(earlier, _FAULT_INDENT)[1])
+        return fault.label == earlier.label or left >= taken
 
     def _add_strip(self, name: str, get_counts: Callable[[OperationBins], Sequence[int]], colour: str) -> None:
         """Add a lane that marks each bin with such calls. A single one among thousands would not show in a curve."""
@@ -224,7 +246,7 @@ class _PanelDrawing:
         time = self._time
         self.bottom += _GAP + _PLOT_HEIGHT
         axis = Axis(self.bottom, -_PLOT_HEIGHT, most)
-        self.parts += self._draw_faults(self._first, axis.end, _PLOT_HEIGHT)
+        self.parts += self._draw_bands(self._first.faults, axis.end, _PLOT_HEIGHT)
         for height, number in ticks.items():
             y = axis.place(height)
             self.parts.append(draw_line(time.origin - svg.TICK, y, time.end, y, svg.GRID))
@@ -252,10 +274,10 @@ class _PanelDrawing:
     def _place_edges(self, run: OperationBins) -> list[float]:
         return [self._time.place(number * run.bin_s) for number in range(len(run.ok) + 1)]
 
-    def _draw_faults(self, course: Course, top: float, height: float) -> Iterator[str]:
+    def _draw_bands(self, faults: Sequence[PlotMark], top: float, height: float) -> Iterator[str]:
         """Yield a band for each period with faults. Those that touch are joined, which bounds the file's size."""
         bands: list[list[float]] = []
-        for fault in sorted(course.faults):
+        for fault in sorted(faults):
             left = self._time.place(fault.start_s)
             right = max(self._time.place(fault.stop_s), left + 1)
             if bands and left <= bands[-1][1]:
@@ -274,16 +296,21 @@ class _PanelDrawing:
             yield _draw_leader(x, y)
 
     def _draw_labels(self, marks: Sequence[PlotMark], y: float, indent: float) -> Iterator[str]:
-        """Yield the labels that have room. One that would leave the panel stands before its mark."""
+        """Yield the labels that have room."""
         taken = self._time.origin
         for mark in sorted(marks):
-            width = 5.6 * len(mark.label)
-            x = self._time.place(mark.start_s) + indent
-            if x + width > self._time.end + _RIGHT:
-                x -= width + 2 * indent
-            if x >= taken:
-                yield draw_text(x, y + 3.5, mark.label, font_size=10)
-                taken = x + width
+            left, right = self._place_label(mark, indent)
+            if mark.label and left >= taken:
+                yield draw_text(left, y + 3.5, mark.label, font_size=10)
+                taken = right
+
+    def _place_label(self, mark: PlotMark, indent: float) -> tuple[float, float]:
+        """Return both edges of a label. One that would leave the panel stands before its mark."""
+        width = 5.6 * len(mark.label)
+        left = self._time.place(mark.start_s) + indent
+        if left + width > self._time.end + _RIGHT:
+            left = max(left - width - 2 * indent, self._time.origin)
+        return left, left + width
 
 
 def _draw_leader(x: float, y: float) -> str:

@@ -10,7 +10,7 @@ async function sendTrace(index) {
 }
 
 function passFragment() {
-  if (location.hash) frame.contentWindow.postMessage({ fragment: location.hash.slice(1) }, "*");
+  frame.contentWindow.postMessage({ fragment: location.hash.slice(1) }, "*");
 }
 
 window.addEventListener("message", ({ source, data }) => {
@@ -20,6 +20,6 @@ window.addEventListener("message", ({ source, data }) => {
 });
 window.addEventListener("hashchange", passFragment);
 window.addEventListener("load", () => { // which waits for the frame
-  passFragment();
+  if (location.hash) passFragment();
   frame.contentWindow.focus(); // so that the keys scroll the report
 });

@@ -1,10 +1,10 @@
 // The table of runs: a search box that hides what does not match, and columns that sort.
 "use strict";
 
-/** Whether every word of the search occurs in the text. */
-function matches(text, search) {
+/** Whether every word of the search occurs in the text. "valid" is also a part of its opposite, so it must be the verdict. */
+function matches(text, verdict, search) {
   const low = text.toLowerCase();
-  return search.toLowerCase().split(/\s+/).every((word) => low.includes(word));
+  return search.toLowerCase().split(/\s+/).every((word) => (word === "valid" ? verdict === word : low.includes(word)));
 }
 
 /** Order of two cells: as numbers where both are numbers. */
@@ -25,7 +25,7 @@ function remember(name, value) {
 function filterRows(body, search) {
   let count = 0;
   for (const row of body.rows) {
-    row.hidden = !matches(`${row.textContent} ${row.dataset.words}`, search.trim());
+    row.hidden = !matches(`${row.textContent} ${row.dataset.words}`, row.dataset.verdict, search.trim());
     count += row.hidden ? 0 : 1;
   }
   document.getElementById("shown").textContent = `${count} ${count === 1 ? "run" : "runs"}`;

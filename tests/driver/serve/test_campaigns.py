@@ -63,7 +63,7 @@ def test_a_sweep_is_a_table_of_verdicts_and_curves(tmp_path: Path) -> None:
     swept(tmp_path)
     page = client(tmp_path).get("/campaign/nightly").text
     assert "✓ 6 valid, ✗ 2 invalid" in page
-    assert page.count("<figure>") == 3
+    assert page.count("<figure ") == 3
     assert page.count('role="img"') == 3
     assert "<script>document" not in page
     assert page.count("seed ") == 2  # those that are not valid are listed

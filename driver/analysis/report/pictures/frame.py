@@ -124,7 +124,8 @@ class Frame:
         legend_html = f" <span>{label(legend, 300)}</span>" if legend else ""
         caption = f"<figcaption>{label(title, 300)}{legend_html}</figcaption>"
         return (
-            f'<figure>{caption}<svg viewBox="0 0 {WIDTH} {height + 18}" role="img" aria-label="{label(title, 300)}">'
+            f'<figure tabindex="0">{caption}'
+            f'<svg viewBox="0 0 {WIDTH} {height + 18}" role="img" aria-label="{label(title, 300)}">'
             f"{self.axis.ticks(height)}{''.join(self.parts)}</svg></figure>"
         )
 

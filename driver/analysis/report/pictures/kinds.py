@@ -96,7 +96,8 @@ def _draw_cycle(name: str, graph: Mapping[str, Any], steps: Sequence[str]) -> st
     title = label(f"{name}: {' before '.join([*order, order[0]])}", 300)
     listed = "".join(f"<li>{label(step, 400)}</li>" for step in steps)
     return (
-        f'<figure class="cycle"><figcaption>{title} <span>each must come before the next, which no order allows</span>'
+        f'<figure class="cycle" tabindex="0">'
+        f"<figcaption>{title} <span>each must come before the next, which no order allows</span>"
         f'</figcaption><svg viewBox="0 0 1000 {len(transactions) * _BOX_PITCH}" role="img" aria-label="{title}">'
         f"{''.join(parts)}</svg><ol>{listed}</ol></figure>"
     )

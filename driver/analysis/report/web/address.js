@@ -14,26 +14,29 @@ class ViewAddress {
     this.written = this.given;
     this.isPending = false;
     window.addEventListener("hashchange", () => this.take(location.hash.slice(1)));
-    window.addEventListener("message", ({ source, data }) => source === window.parent && data.fragment && this.take(data.fragment));
+    window.addEventListener("message", ({ source, data }) => source === window.parent && typeof data.fragment === "string" && this.take(data.fragment));
   }
 
   /** Take a fragment from the address bar, or from the page of the store that frames this one (frame.js). */
   take(fragment) {
-    this.given = this.written = fragment;
+    this.written = fragment;
+    this.given = fragment || (this.opening ?? ""); // Back leads to an address without a fragment
     if (this.opening !== null) this.restore();
   }
 
   /** Show the view of the address that the reader gave. A page calls this when it has its data. */
   async restore() {
+    const isOpening = this.opening === null;
     this.opening ??= this.describe();
     const fields = new URLSearchParams(this.given);
-    if (!fields.size) return;
+    if (isOpening && !fields.size) return;
     const { page } = this;
     const { inspector } = page;
     const [from, to, listed] = ["from", "to", "list"].map((name) => parseFloat(fields.get(name)));
 
     const subject = this.findSubject(fields);
-    if (subject) await page.select(subject);
+    if (this.given === this.opening) inspector.select(page.chooseOpening());
+    else if (subject) await page.select(subject);
     else inspector.select(null);
     for (const id of Object.values(FILTERS)) byId(id).value = fields.get(id) ?? "";
     for (const id of CHECKBOXES) byId(id).checked = fields.has(id) ? fields.get(id) === "1" : byId(id).defaultChecked;

@@ -175,7 +175,7 @@ class Inspector {
       const fields = listFields(this.chosen, this.table.readOperations(id), this.context.run);
       showDetails(`message ${id}: ${kind} ${source ?? "?"} → ${target ?? "?"}`, fields);
     } else if (row.positions) {
-      const { content, fate } = summarizeFold(this.table, row.positions);
+      const { content, fate } = summarizeFold(this.table, row);
       showDetails(`${row.positions.length} heartbeats and responses`, [["from", formatTime(row.t)], ["sent", content], ["fate", fate.text]]);
     } else if (row.arrow) showSubject(this.subject);
     else showDetails(row.text, [["time", formatTime(row.t)]]);

@@ -131,8 +131,14 @@ function describeContent(message, operations) {
   return [...parts, message.snapshot, message.group && `(${message.group})`].filter(Boolean).join(" ");
 }
 
+/** How many heartbeats a follower got, and answered. Under a filter, the other direction may only be hidden. */
+function describeExchange(name, { sent, answered }, isFiltered) {
+  if (!isFiltered) return `${sent} to ${name}, ${answered} back`;
+  return [sent && `${sent} to ${name}`, answered && `${answered} from ${name}`].filter(Boolean).join(", ");
+}
+
 /** Summarize folded heartbeats: a message for each link, the responses of each follower, and the fates. */
-function summarizeFold(table, positions) {
+function summarizeFold(table, { positions, isFiltered }) {
   const links = new Map();
   const followers = new Map();
   const fates = new Map();
@@ -151,10 +157,10 @@ function summarizeFold(table, positions) {
     followers.get(follower)[isResponse ? "answered" : "sent"]++;
   }
 
-  const counts = [...followers].sort().map(([name, { sent, answered }]) => `${sent} to ${name}, ${answered} back`);
+  const counts = [...followers].sort().map(([name, count]) => describeExchange(name, count, isFiltered));
   const fate = { style: [...fates.values()][0]?.style ?? "", text: [...fates].map(([word, { count }]) => `${count} ${word}`).join(", ") };
   const lasted = formatDuration((table.getTime(positions.at(-1)) - table.getTime(positions[0])) * 1000);
-  return { arrows: [...links.values()], content: `${counts.join("; ")} (${lasted})`, fate };
+  return { arrows: [...links.values()], content: `${isFiltered ? "selected: " : ""}${counts.join("; ")} (${lasted})`, fate };
 }
 
 /** The note between two neighbours of an unfiltered table, if messages are missing there or none was sent for long. */
@@ -168,11 +174,12 @@ function describeGap(table, position) {
 }
 
 /**
- * The rows of the list. A row is the position of a message, a fold {t, id, positions, isOpen}, or a note {t, text, style}.
- * `notes` are sorted by time. `opened` has the ids of the open folds, and is null if nothing is to be folded.
+ * The rows of the list. A row is the position of a message, a fold {t, id, positions, isOpen, isFiltered}, or a note
+ * {t, text, style}. `notes` are sorted by time. `opened` has the ids of the open folds, and is null if nothing is to be folded.
  */
 function buildRows(table, positions, notes, opened) {
   const { id, kind, term } = table.columns;
+  const isFiltered = positions.length < table.length || Boolean(table.where);
   const rows = [];
   let heartbeats = [];
   const endHeartbeats = () => {
@@ -180,7 +187,7 @@ function buildRows(table, positions, notes, opened) {
     const [first] = heartbeats;
     const isFold = heartbeats.length >= FEWEST_FOLDED;
     const isOpen = opened.has(id[first]);
-    if (isFold) rows.push({ t: table.getTime(first), id: id[first], positions: heartbeats, isOpen });
+    if (isFold) rows.push({ t: table.getTime(first), id: id[first], positions: heartbeats, isOpen, isFiltered });
     if (!isFold || isOpen) for (const position of heartbeats) rows.push(position);
     heartbeats = [];
   };

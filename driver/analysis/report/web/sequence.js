@@ -159,7 +159,7 @@ class SequenceDiagram {
 
   fillFold(element, fold) {
     const { id, term } = this.table.columns;
-    fold.summary ??= summarizeFold(this.table, fold.positions);
+    fold.summary ??= summarizeFold(this.table, fold);
     const { arrows, content, fate } = fold.summary;
     const kind = makeCell("kind", `${fold.isOpen ? "▾" : "▸"} heartbeats ×${fold.positions.length}`);
     kind.setAttribute("aria-expanded", fold.isOpen);

@@ -6,6 +6,8 @@ from xml.etree import ElementTree
 import msgspec
 import numpy as np
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from raftmon.driver.analysis.plots.bins import OperationBins, bin_operations
 from raftmon.driver.analysis.plots.course import Course, PlotMark, measure_course
@@ -108,3 +110,18 @@ def test_a_run_gets_its_plots_with_the_fault_and_the_election(tmp_path):
     write_plots(Recording(folder))
     texts = set(ElementTree.parse(tmp_path / "plots.svg").getroot().itertext())
     assert {"etcd, 4 nodes", "partition", "n2, term 3"} <= texts
+
+
+@given(st.lists(st.tuples(st.integers(0, 29), st.integers(0, 30)), max_size=8))
+def test_each_fault_has_its_own_band_and_its_name(periods):
+    faults = [PlotMark(start, min(start + length, 30), f"rule r{n}") for n, (start, length) in enumerate(periods)]
+    root = draw(make_panel(Course(operations=BINS, faults=tuple(faults))))
+    x = find_ticks(root, "middle", "x")
+    pixels_per_s = (x["30"][0] - x["0"][0]) / 30
+    labels = {label.text: float(label.get("y")) for label in root.findall("{*}text")}
+    bands = [[float(band.get(name)) for name in ("y", "x", "width")] for band in root.findall("{*}rect[@height='12']")]
+
+    assert len(bands) == len(faults)
+    for start_s, stop_s, name in faults:
+        band = [labels[name] - 9.5, x["0"][0] + start_s * pixels_per_s, max((stop_s - start_s) * pixels_per_s, 1)]
+        assert pytest.approx(band, abs=0.2) in bands

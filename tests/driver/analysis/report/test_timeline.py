@@ -45,7 +45,7 @@ def test_a_small_run_is_shown_whole_with_seconds_from_its_first_operation(tmp_pa
     assert found["notes"] == []
     assert found["operations"]["count"] == len(found["operations"]["rows"]) == 300
     assert sum(map(sum, found["service"]["counts"])) == 300
-    assert set(found["service"]["p99"]) == {3.0, None}
+    assert set(found["service"]["p99"]) == {3.0}
     assert unpack_column(found["messages"]["messages"], "microseconds") == list(range(1000, 51_000, 1000))
     assert (found["faults"][0]["start"], found["faults"][0]["stop"]) == (1.0, 2.0)
     assert len(found["faults"]) == 1  # the one that never started has no place on the axis
