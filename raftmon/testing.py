@@ -11,6 +11,7 @@ from typing import Literal, TypeVar, cast
 
 from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Precondition
+from raftmon.driver.analysis.logs.grid import LogGrid, NodeLog
 from raftmon.driver.run.applications.instance import Application
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
 from raftmon.driver.testing.anomalies import Anomaly
@@ -62,12 +63,14 @@ __all__ = [
     "KnownBug",
     "Load",
     "LogFiles",
+    "LogGrid",
     "MemberFeature",
     "Message",
     "MessageResult",
     "MonitorClient",
     "NoConnection",
     "NodeClient",
+    "NodeLog",
     "NotSetUp",
     "Occurrence",
     "Pending",

@@ -122,4 +122,6 @@ def print_table(messages: Iterable[_Message], *, verbose: bool, is_live: bool, i
         detail = format_detail(message, complete=verbose)
         if is_narrow and message["entries"] > 1:
             detail = f"{message['entries']} entries: {detail}".removesuffix(": ")
+        if message["kind"] == "MsgApp" and message["log_term"] and (verbose or "step" not in message):
+            detail = f"prev {message['log_term']}/{message['index']}, {detail}".removesuffix(", ")
         print_row(layout.format_row(message), detail)

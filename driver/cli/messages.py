@@ -6,6 +6,8 @@ raftmon messages --where 'kind = "MsgVote" and term > 3'
 raftmon messages --rule 'n1->n2 MsgApp key = k1 drop every 5'
 raftmon messages --trace k1=23
 raftmon messages --trace op:slowest
+raftmon messages --logs-at 4.2
+raftmon messages --format transcript
 raftmon messages --lost --format mermaid
 raftmon messages capture.pcap.gz --stats --format json
 """
@@ -15,6 +17,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import csv
+import math
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
@@ -26,7 +29,6 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS, format_operations, format_row
-from raftmon.driver.analysis.messages.mermaid import format_diagram
 from raftmon.driver.analysis.messages.query import MessageQuery, PreviewConfig
 from raftmon.driver.analysis.messages.selection import (
     compute_statistics,
@@ -49,25 +51,33 @@ from raftmon.driver.cli.output import keep_lines_whole
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.cli.standard_input import is_stream
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.wrapping import terminal_columns
 from raftmon.monitor.raft.database.where import FIELDS, parse_where
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
 from raftmon.setup.util.deferred_imports import deferred_imports
 
 with deferred_imports():
+    from raftmon.driver.analysis.account.reading import recall_raft
     from raftmon.driver.analysis.account.statistics import add_account
+    from raftmon.driver.analysis.logs.grid import LogGrid, describe_grid, format_grid
+    from raftmon.driver.analysis.logs.reading import read_logs
+    from raftmon.driver.analysis.sequences.mermaid import format_diagram
+    from raftmon.driver.analysis.sequences.node_notes import NodeNote, list_halt_notes, list_leader_notes
+    from raftmon.driver.analysis.sequences.transcript import TranscriptOptions, format_transcript
     from raftmon.driver.cli.console import print_json
     from raftmon.driver.cli.message_statistics import print_statistics
 
+_PIPED_WIDTH = 80
 _DIAGRAM_MESSAGES = 200  # more are not readable, and come near the size of text that Mermaid accepts
 
 
-def _print_table(messages: Iterable[dict[str, Any]], arguments: argparse.Namespace) -> None:
+def _print_table(messages: Iterable[dict[str, Any]], _recording: Recording, arguments: argparse.Namespace) -> None:
     is_capture = arguments.source is not None and (is_stream(arguments.source) or Path(arguments.source).is_file())
     print_table(messages, verbose=arguments.verbose, is_live=arguments.follow, is_capture=is_capture)
 
 
-def _print_json(messages: Iterable[dict[str, Any]], arguments: argparse.Namespace) -> None:
+def _print_json(messages: Iterable[dict[str, Any]], _recording: Recording, arguments: argparse.Namespace) -> None:
     if arguments.follow:
         for message in messages:
             print(orjson.dumps(message).decode(), flush=True)
@@ -78,18 +88,36 @@ def _print_json(messages: Iterable[dict[str, Any]], arguments: argparse.Namespac
     print("\n]")
 
 
-def _print_csv(messages: Iterable[dict[str, Any]], _arguments: argparse.Namespace) -> None:
+def _print_csv(messages: Iterable[dict[str, Any]], _recording: Recording, _arguments: argparse.Namespace) -> None:
     writer = csv.writer(sys.stdout)
     writer.writerow(CSV_COLUMNS)
     writer.writerows(map(format_row, messages))
 
 
-def _print_mermaid(messages: Iterable[dict[str, Any]], arguments: argparse.Namespace) -> None:
+def _print_mermaid(messages: Iterable[dict[str, Any]], recording: Recording, arguments: argparse.Namespace) -> None:
     remaining = iter(messages)
     shown = list(islice(remaining, _DIAGRAM_MESSAGES if arguments.limit is None else None))
-    print("\n".join(format_diagram(shown)))
+    notes = sorted([*list_halt_notes(recording.log), *list_leader_notes(recall_raft(recording))])
+    print("\n".join(format_diagram(shown, _select_notes(notes, recording, arguments))))
     if next(remaining, None) is not None:
         _print_note(f"the diagram ends after {len(shown)} messages; select fewer with --where, or give --limit")
+
+
+def _print_transcript(messages: Iterable[dict[str, Any]], recording: Recording, arguments: argparse.Namespace) -> None:
+    shown = list(messages)
+    notes = _select_notes(list_halt_notes(recording.log), recording, arguments)
+    if shown and len(shown) == arguments.limit:
+        notes = [note for note in notes if note.time_ns <= shown[-1]["time_ns"]]
+    keeps = arguments.verbose
+    options = TranscriptOptions(keeps_names=keeps, keeps_numbers=keeps)
+    for line in format_transcript(shown, notes, options):
+        print(line)
+
+
+def _select_notes(notes: Iterable[NodeNote], recording: Recording, arguments: argparse.Namespace) -> list[NodeNote]:
+    since_s = -math.inf if arguments.since is None else arguments.since
+    until_s = math.inf if arguments.until is None else arguments.until
+    return [note for note in notes if since_s <= (note.time_ns - recording.zero_ns) / 1e9 <= until_s]
 
 
 def _print_note(text: str) -> None:
@@ -97,7 +125,17 @@ def _print_note(text: str) -> None:
     print(f"raftmon messages: {text}", file=sys.stderr)
 
 
-_PRINTERS = {"table": _print_table, "json": _print_json, "csv": _print_csv, "mermaid": _print_mermaid}
+_PRINTERS = {
+    "table": _print_table,
+    "json": _print_json,
+    "csv": _print_csv,
+    "mermaid": _print_mermaid,
+    "transcript": _print_transcript,
+}
+
+
+def _parse_moment(text: str) -> float:
+    return math.inf if text == "end" else duration_in("s")(text)
 
 
 @command(__doc__)
@@ -127,11 +165,21 @@ def parser(options: CommandParser) -> None:
         "the choice, as in --trace index:10 --where 'group = 2'",
     )
     options.add(
+        "--logs-at S",
+        "draw each node's log at this time, counted like --since, or at the `end`: a column for each index, and the "
+        "entry's term in each cell. --where 'group = NAME' chooses the Raft group",
+        _parse_moment,
+    )
+    options.add(
         "--rule RULE", "dry run: only messages on which this rule would act, with its action; repeatable", many=True
     )
     options.add("--rules FILE.py", "dry run of your rules in Python; repeatable", many=True)
     options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
-    options.add("-v --verbose", "print all columns and all operations of a message; with --stats, all details")
+    options.add(
+        "-v --verbose",
+        "print all columns and all operations of a message; with --stats, all details; in a transcript, the real "
+        "names, terms and indexes",
+    )
     options.add(
         "--limit N",
         "print at most this many. A capture is decoded only as far as they and their nodes' names need",
@@ -139,7 +187,9 @@ def parser(options: CommandParser) -> None:
     )
     options.add("--follow", "keep printing new messages of a live run")
     options.add("--stats", "count the selected messages; their round trips, lag, losses and elections; Raft's rules")
-    options.add_format(tuple(_PRINTERS), "mermaid is a sequence diagram")
+    options.add_format(
+        tuple(_PRINTERS), "mermaid is a sequence diagram, and transcript a text for diff, from second 0 or --since on"
+    )
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -151,6 +201,8 @@ def main(arguments: argparse.Namespace) -> int:
     with pager, open_recording(arguments, is_enough=_find_early_end(arguments)) as recording:
         if arguments.stats:
             _print_statistics(recording, arguments)
+        elif arguments.logs_at is not None:
+            _print_logs(recording, arguments)
         elif arguments.trace is not None:
             _print_trace(recording, arguments)
         else:
@@ -190,16 +242,50 @@ def _check_options(arguments: argparse.Namespace) -> None:
             raise InputError(
                 f"--rule and --rules list what rules would do to the recorded messages: leave out --{name}"
             )
+    if arguments.logs_at is not None:
+        _check_log_options(arguments, given)
     if "--where" in given and arguments.trace is not None and not arguments.trace.startswith("op:"):
         given.remove("--where")  # it chooses among the writes
     if arguments.trace is not None and (given or arguments.stats):
         raise InputError(f"--trace selects its messages itself: leave out {', '.join(given) or '--stats'}")
     if arguments.follow and (arguments.lost or arguments.format == "mermaid"):
         raise InputError("--lost and --format mermaid need all messages at once: leave out --follow")
+    if arguments.format == "transcript" and (arguments.follow or arguments.trace is not None):
+        raise InputError("--format transcript orders a whole selection of messages: leave out --follow and --trace")
     if arguments.stats and arguments.format not in ("table", "json"):
         raise InputError(f"--stats has no {arguments.format} form: give --format table or json")
     if arguments.stats and (ignored := [option for option in given if option in ("--limit", "--lost", "--follow")]):
         _print_note(f"--stats ignores {', '.join(ignored)}")
+
+
+def _check_log_options(arguments: argparse.Namespace, filters: Sequence[str]) -> None:
+    others = [option for option in filters if option not in ("--where", "--node")]
+    others += [f"--{name}" for name in ("since", "until", "term", "around") if getattr(arguments, name) is not None]
+    others += [f"--{name}" for name in ("stats", "trace", "rule", "rules") if getattr(arguments, name)]
+    if others:
+        raise InputError(f"--logs-at reads all messages up to its time: leave out {', '.join(others)}")
+    if arguments.format not in ("table", "json"):
+        raise InputError(f"--logs-at has no {arguments.format} form: give --format table or json")
+
+
+def _print_logs(recording: Recording, arguments: argparse.Namespace) -> None:
+    group = None
+    if arguments.where is not None:
+        first = next(list_messages(recording, MessageQuery(where=arguments.where), _print_note).messages, None)
+        if first is None:
+            raise InputError("--where selects no message, and so no group: give it as in --where 'group = 2'")
+        group = first["group"]
+
+    print_omissions("messages", recording)
+    grid = read_logs(recording, None if arguments.logs_at == math.inf else arguments.logs_at, group)
+    if nodes := read_selected_nodes(arguments, recording):
+        grid = LogGrid(log for log in grid.values() if log.node in nodes)
+    if arguments.format == "json":
+        print_json(describe_grid(grid))
+    elif grid:
+        print(format_grid(grid, terminal_columns() or _PIPED_WIDTH))
+    else:
+        _print_note("no message shows a log by then: give a later time")
 
 
 def _print_statistics(recording: Recording, arguments: argparse.Namespace) -> None:
@@ -217,7 +303,7 @@ def _print_trace(recording: Recording, arguments: argparse.Namespace) -> None:
     if operation := trace_operation(recording, arguments.trace, _make_query(arguments), _print_note):
         trace, messages = operation
         print_zero("messages", recording)
-        _PRINTERS[arguments.format](messages, arguments)
+        _PRINTERS[arguments.format](messages, recording, arguments)
         if arguments.format == "table":
             print_latency(trace)
         return
@@ -230,12 +316,14 @@ def _print_trace(recording: Recording, arguments: argparse.Namespace) -> None:
         advice = "give op:slowest or op:N; `raftmon timeline --ops` lists the numbers and the outcomes"
         raise InputError(f"--trace {arguments.trace} is neither an operation nor a written key: {advice}") from error
     print_zero("messages", recording)
-    _PRINTERS[arguments.format](traced.messages, arguments)
+    _PRINTERS[arguments.format](traced.messages, recording, arguments)
     if arguments.format == "table":
         print_outcome(traced.trace, format_operations(traced.operations, complete=True))
 
 
 def _print_messages(recording: Recording, arguments: argparse.Namespace) -> None:
+    if arguments.format == "transcript" and arguments.since is None and recording.began_ns is not None:
+        arguments.since = 0  # no two clusters start alike
     query = _restrict_to_nodes(_make_query(arguments), read_selected_nodes(arguments, recording))
     listing = list_messages(recording, query, _print_note, before_wait=sys.stdout.flush)
     print_zero("messages", recording)
@@ -246,7 +334,7 @@ def _print_messages(recording: Recording, arguments: argparse.Namespace) -> None
         with uncollected():
             sys.stdout.writelines(listing.csv_lines)
     else:
-        _PRINTERS[arguments.format](listing.messages, arguments)
+        _PRINTERS[arguments.format](listing.messages, recording, arguments)
     if arguments.follow:  # a recording has its counters when it ends
         print_omissions("messages", recording)
     for line in listing.rule_summary:

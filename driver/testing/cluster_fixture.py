@@ -21,6 +21,7 @@ from raftmon.adapters.hooks import hooks
 from raftmon.adapters.raft_traits import find_stop_grace_s
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 from raftmon.driver.analysis.applications.verdict import check_holders
+from raftmon.driver.analysis.logs.grid import LogGrid
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.run.applications.commands import parse_command, path_with_tools
@@ -57,7 +58,7 @@ from raftmon.driver.testing.members_fixture import TestMembers
 from raftmon.driver.testing.outcomes import LeaderHidden, note
 from raftmon.driver.testing.plain_writes import PlainWrites
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS, RecordedClient
-from raftmon.driver.testing.recorded_messages import Message, select_by_filter
+from raftmon.driver.testing.recorded_messages import Message, read_live_logs, select_by_filter
 from raftmon.driver.testing.run_warnings import Notice, RunWarnings
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -310,6 +311,10 @@ class TestCluster:
             return select_by_filter(self.inner.folder.path, where, [kind] if isinstance(kind, str) else kind)
         except InputError as error:
             raise InputError(f"cluster.messages: {error}") from None
+
+    def logs_at(self, seconds: float | None = None, group: str | None = None) -> LogGrid:
+        """Return what the messages prove about each node's Raft log: now, or at a time such as a message's ``at_s``."""
+        return read_live_logs(self.inner.folder.path, seconds, group)
 
     def query(self, sql: str, *values: object) -> list[Any]:
         """Return the rows of a query on the messages so far (docs/reference/formats.md). ``values`` fill ``?``."""

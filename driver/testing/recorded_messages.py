@@ -10,6 +10,8 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
+from raftmon.driver.analysis.logs.grid import LogGrid
+from raftmon.driver.analysis.logs.reading import read_logs
 from raftmon.driver.analysis.messages.reader import MessageReader
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.storage.recording import Recording
@@ -155,6 +157,13 @@ def select_by_filter(folder: Path, where: str | None, kinds: Sequence[str]) -> l
     if not first_time(messages.database):
         raise NotSetUp("no message was decoded: the nodes use TLS, or need a codec")
     return messages.select(Filter(where, kinds_asked(kinds)))
+
+
+def read_live_logs(folder: Path, seconds: float | None, group: str | None) -> LogGrid:
+    """Return ``read_logs`` of a running cluster. Raises InputError and NotSetUp."""
+    if not await_recorder(folder):
+        raise NotSetUp("the recorder is too far behind")
+    return read_logs(Recording.open(folder), seconds, group)
 
 
 def await_recorder(folder: Path) -> bool:

@@ -74,6 +74,7 @@ EXPECTATIONS = {
     "messages": [
         Expectation("--limit 7", "MsgPreVote .* last log term"),
         Expectation("--trace k0", r"sends entry .* Committed by n\d"),
+        Expectation("--logs-at end", r"commit last .* leader .* may have more entries"),
         Expectation("--stats", "round trips .* follower lag .* no violation"),
         Expectation("op:slowest-read", "call .* part ms .* total"),
         Expectation("tcpdump", replaced_by="cp store/latest/packets.pcapng peers.pcap"),

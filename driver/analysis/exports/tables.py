@@ -26,15 +26,29 @@ from raftmon.driver.storage.output_kinds import has_content
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results_writer import format_results
 from raftmon.driver.storage.run_folder import CONFIG, find_run
+from raftmon.monitor.raft.message import text_of as message_text
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.atomic_write import written_whole
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.json_lines import json_lines
+
+with deferred_imports():
+    from raftmon.driver.analysis.logs.grid import LogGrid
+    from raftmon.driver.analysis.logs.reading import read_logs
 
 OPERATION_COLUMNS = ("at_s", "latency_ms", "process", "node", "host", "f", "key", "value", "outcome", "error")
 MESSAGE_COLUMNS = (
     "at_s", "kind", "source", "target", "term", "log_term", "log_index", "commit_index", "entries", "first_index",
     "last_index", "reject", "grp", "verdict", "delivered", "last_packet", "size",
 )  # fmt: skip
+ENTRY_COLUMNS = (
+    "at_s", "message", "leader", "group", "log_index", "term", "op", "key", "value", "value_size", "request", "detail",
+)  # fmt: skip
+_ENTRIES = """
+    SELECT time_ns, MIN(m.id), source, grp, e.log_index, e.term, operation, key, value, value_size, request_id, detail
+    FROM entries e JOIN messages m ON m.id = e.message WHERE kind = 'MsgApp' GROUP BY grp, e.log_index, e.term, part
+    ORDER BY grp, e.log_index, e.term, part
+"""
 EVENT_COLUMNS = ("at_s", "component", "event", "node", "sentence", "fields")
 TABLES = {"operations": OPERATION_COLUMNS, "messages": MESSAGE_COLUMNS, "events": EVENT_COLUMNS}
 """Every table with its columns.
@@ -84,6 +98,13 @@ class RunRows:
             query = f"SELECT time_ns, {', '.join(MESSAGE_COLUMNS[1:])} FROM messages ORDER BY id"
             for time_ns, *rest in record.execute(query):
                 yield ((time_ns - zero_ns) / 1e9, *rest)
+
+    def entries(self) -> Iterator[tuple[Any, ...]]:
+        """Yield rows of ``ENTRY_COLUMNS`` by group, index and term. Raises as ``messages`` does."""
+        with _read_messages(self.recording) as record:
+            for time_ns, *head, value, size, request, detail in record.execute(_ENTRIES):
+                text = None if value is None else message_text(value)
+                yield (time_ns - self.recording.zero_ns) / 1e9, *head, text, size, request, detail
 
     def events(self) -> Iterator[tuple[Any, ...]]:
         """Yield rows of ``EVENT_COLUMNS`` from events.jsonl. Lines that are incomplete or have no time are left out."""
@@ -210,7 +231,7 @@ def _target(folder: Path, name: str) -> Path:
 
 @dataclass(frozen=True)
 class LoadedRun:
-    """A run. ``operations``, ``messages`` and ``events`` are data frames, which are read at the first access."""
+    """A run. ``operations``, ``messages``, ``entries`` and ``events`` are data frames, read at the first access."""
 
     path: Path
 
@@ -260,6 +281,20 @@ class LoadedRun:
 
         with _read_messages(recording):
             return read_frame(recording)[columns]
+
+    @cached_property
+    def entries(self) -> Any:
+        """The log entries that leaders sent, each once, with a row for each of its operations.
+
+        Columns: ``at_s``, ``message`` (the id) and ``leader`` of its first append, ``group``, ``log_index``, ``term``,
+        ``op``, ``key``, ``value``, ``value_size``, ``request``, ``detail``.
+        """
+        return _import_pandas().DataFrame(list(self.rows.entries()), columns=list(ENTRY_COLUMNS))
+
+    def logs_at(self, seconds: float | None = None, group: str | None = None) -> LogGrid:
+        """Return each node's log at a time, by default at the end, as ``raftmon messages --logs-at`` draws it."""
+        with _read_messages(recording := self.rows.recording):
+            return read_logs(recording, seconds, group)
 
     @cached_property
     def events(self) -> Any:

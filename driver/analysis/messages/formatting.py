@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from operator import itemgetter
 from typing import Any
@@ -96,6 +96,12 @@ def format_copies(copies_ms: Sequence[float]) -> str:
     return f"{subject} arrived {span} ms later"
 
 
+def format_rejection(message: Mapping[str, Any]) -> str:
+    """Return the grounds of a rejected append. In etcd, the log term is that of the entry at the hint."""
+    log_term = f", log term {message['log_term']}" if message["log_term"] else ""
+    return f"rejected, hint {message['reject_hint']}{log_term}"
+
+
 def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
     """Return what the columns of a listing do not show. If ``complete``, no operation is left out."""
     parts = []
@@ -109,7 +115,7 @@ def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
     elif message["kind"] in ("MsgVoteResp", "MsgPreVoteResp"):
         parts.append("refused" if message["reject"] else "granted")
     elif message["reject"]:
-        parts.append(f"rejected, hint {message['reject_hint']}")
+        parts.append(format_rejection(message))
     if message["snapshot_index"]:
         parts.append(format_snapshot(message["snapshot_index"], message["snapshot"]))
     if message["context"] and (complete or "step" not in message):

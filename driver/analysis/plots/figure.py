@@ -183,7 +183,7 @@ class _PanelDrawing:
 
     def _add_fault_lanes(self, name: str, faults: Sequence[PlotMark]) -> float:
         """Add as many lanes as the faults need, and return the height of the first one's middle."""
-        middles = []
+        middles: list[float] = []
         for lane in self._assign_lanes(faults):
             middle = self._add_lane("" if middles else name)
             self.parts += [*self._draw_bands(lane, middle - 6, 12), *self._draw_labels(lane, middle, _FAULT_INDENT)]

@@ -35,7 +35,7 @@ from raftmon.setup.process.limits import uncollected
 
 MAX_MESSAGES = 600_000  # browsers limit the height of a list
 MAX_LIVE_MESSAGES = 20_000
-_BLOCK_ROWS = 10_000
+BLOCK_ROWS = 10_000
 _LISTED_RUNS = "FROM entry_runs WHERE message IN (SELECT id FROM listed)"
 _LISTED_ENTRIES = f"""
     WITH RECURSIVE carried (entry, last_entry) AS (
@@ -174,7 +174,7 @@ def _pack_message_blocks(record: sqlite3.Connection, forged: Sequence[sqlite3.Ro
     )
     names = [name for name, *_ in cursor.description]
     merged = merge_by_time(cursor, forged)
-    while rows := list(islice(merged, _BLOCK_ROWS)):
+    while rows := list(islice(merged, BLOCK_ROWS)):
         columns: dict[str, Sequence[Any]] = dict(zip(names, zip(*rows, strict=True), strict=True))
         columns["stream"] = columns.pop("channel")
         columns["microseconds"] = [(time_ns - zero_ns + 500) // 1000 for time_ns in columns.pop("time_ns")]
@@ -195,14 +195,14 @@ def _pack_message_blocks(record: sqlite3.Connection, forged: Sequence[sqlite3.Ro
             for copies, row in zip(columns.pop("copies_ns"), rows, strict=True)
         ]
         del columns["late_ns"]
-        yield _pack_block(columns, len(rows))
+        yield pack_block(columns, len(rows))
 
 
 def _pack_entry_blocks(record: sqlite3.Connection) -> Iterator[str]:
     """Yield a row for each operation in the entries of the listed messages."""
     members = read_member_names(record)
 
-    @lru_cache(maxsize=_BLOCK_ROWS)  # an older database has several copies of an entry
+    @lru_cache(maxsize=BLOCK_ROWS)  # an older database has several copies of an entry
     def describe(operation: str, key: str | None, value: bytes | None, detail: str | None) -> str:
         text = text_of(value) if key is not None and value else None
         member = key and members.get(key, key)
@@ -210,21 +210,22 @@ def _pack_entry_blocks(record: sqlite3.Connection) -> Iterator[str]:
 
     cursor = record.execute(_LISTED_ENTRIES)
     cursor.row_factory = None
-    while rows := cursor.fetchmany(_BLOCK_ROWS):
+    while rows := cursor.fetchmany(BLOCK_ROWS):
         numbers, indexes, terms, operations, keys, values, details = zip(*rows, strict=True)
         texts = list(map(describe, operations, keys, values, details))
-        yield _pack_block({"entry": numbers, "index": indexes, "term": terms, "key": keys, "text": texts}, len(rows))
+        yield pack_block({"entry": numbers, "index": indexes, "term": terms, "key": keys, "text": texts}, len(rows))
 
 
 def _pack_run_blocks(record: sqlite3.Connection) -> Iterator[str]:
     cursor = record.execute(f"SELECT message, first_entry, last_entry {_LISTED_RUNS} ORDER BY message, position")
     cursor.row_factory = None
-    while rows := cursor.fetchmany(_BLOCK_ROWS):
+    while rows := cursor.fetchmany(BLOCK_ROWS):
         columns = zip(("message", "first_entry", "last_entry"), zip(*rows, strict=True), strict=True)
-        yield _pack_block(dict(columns), len(rows))
+        yield pack_block(dict(columns), len(rows))
 
 
-def _pack_block(columns: Mapping[str, Sequence[Any]], length: int) -> str:
+def pack_block(columns: Mapping[str, Sequence[Any]], length: int) -> str:
+    """Return a block of a table, whose columns have this length."""
     packed: dict[str, Any] = {}
     for name, values in columns.items():
         if name in _RISING:

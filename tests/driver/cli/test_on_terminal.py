@@ -118,7 +118,7 @@ def test_messages_have_fewer_columns_on_a_narrow_terminal_and_each_has_a_heading
     assert wide[0].split() == ["seconds", "packet", "kind", "link", "term", "index", "commit", "entries", "details"]
 
     append = next(row for row in wide if " MsgApp " in row and " put " in row)
-    assert append.index("put ") == wide[0].index("details")
+    assert append.index("prev ") == wide[0].index("details")
     assert append[: wide[0].index("entries") + len("entries")].endswith(" 1")
     heartbeats = [row for row in narrow if "context" in row]
     assert heartbeats

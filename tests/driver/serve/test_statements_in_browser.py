@@ -3,7 +3,6 @@
 import socket
 import threading
 
-import msgspec
 import orjson
 import pytest
 import uvicorn
@@ -21,7 +20,6 @@ from raftmon.driver.serve.app import application
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore
-from raftmon.setup.util.events import RuleSignalled
 from tests.driver.analysis.account.test_roles import lead
 from tests.driver.analysis.plots.test_figure import BINS, make_panel
 from tests.driver.analysis.report.failover import record_failover
@@ -181,8 +179,10 @@ def test_two_rules_of_one_name_have_their_own_hits(page, run):
 
 
 def test_a_kill_by_a_rule_has_the_terms_of_the_leaders(page, run):
-    kill = RuleSignalled(time_ns=1000 * MS, packet_ns=0, done_ns=1000 * MS, node="n1", what="killed", rule="kill-n1")
-    (run.path / "events.jsonl").write_bytes(msgspec.json.encode(kill) + b"\n")
+    kill = {"node": "n1", "what": "killed", "rule": "kill-n1", "packet_ns": 0, "done_ns": 1000 * MS}
+    event = kill | {"event": "node-killed-by-rule", "time_ns": 1000 * MS}
+    (run.path / "events.jsonl").write_bytes(orjson.dumps(event) + b"\n")
+    run.save("monitor.json", {"node_acts": [kill]})
     run.save("results.json", run.load("results.json") | {"faults": [], "ended_ns": 3000 * MS})
     open_report(page, run)
     assert [(row[0], row[4]) for row in read_rows(page, "leader's term")] == [("rule kill-n1", "2 → 3")]

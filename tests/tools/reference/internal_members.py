@@ -30,6 +30,7 @@ INTERNAL_MEMBERS = {
     "Topology": "star with_spares with_members",
     # raftmon.testing
     "Phase": "labels",
+    "LogGrid": "__init__",
     "Application": "__init__",
     "Load": "__init__ close check_progress end_faults restore_rules",
     "TestClients": "__init__",

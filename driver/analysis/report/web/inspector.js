@@ -116,6 +116,13 @@ class Inspector {
     return !this.chosen && !this.subject && top + pageRows >= rows.length - 1;
   }
 
+  /** The time of the selected row, or else of the selected subject. */
+  get selectedTime() {
+    const { diagram, chosen, subject } = this;
+    const row = diagram.rows[diagram.cursor];
+    return row === undefined ? (chosen ?? subject)?.t : diagram.getTime(row);
+  }
+
   /** Build the rows again. The list stays at the same time. */
   refresh() {
     const { table, diagram, subjectIds } = this;

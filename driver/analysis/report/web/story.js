@@ -1,6 +1,6 @@
 // Connects the parts of a run's page: the findings, the time charts and the message inspector.
 "use strict";
-/* global Axis, Inspector, MessageTable, Subjects, TimeChart, ViewAddress, buildLanes, byId, listFoldedRows, listMainRows,
+/* global Axis, Inspector, LogGrid, MessageTable, Subjects, TimeChart, ViewAddress, buildLanes, byId, listFoldedRows, listMainRows,
    listNotes, listSubjects, readOperations, setOptions */
 
 const MOST_MOMENTS = 600;
@@ -18,12 +18,13 @@ class StoryPage {
     this.isDrawPending = false;
     this.address = new ViewAddress(this);
     this.inspector = new Inspector(() => this.requestDraw());
+    this.logs = new LogGrid();
     this.charts = [new TimeChart(byId("rows"), this), new TimeChart(byId("more-rows"), this)];
     this.setStory(story);
     this.listen();
 
     // The charts do not wait for the messages.
-    this.ready = this.setMessages(story.messages).then(() => {
+    this.ready = Promise.all([this.logs.load(story.logs), this.setMessages(story.messages)]).then(() => {
       this.inspector.select(this.inspector.subject ?? this.chooseOpening());
       if (!this.isLive) return this.address.restore();
     });
@@ -169,6 +170,7 @@ class StoryPage {
     const style = getComputedStyle(document.documentElement);
     for (const name of COLOURS) this.ink[name] = style.getPropertyValue(`--${name}`).trim();
     for (const chart of this.charts) chart.draw();
+    this.logs.show(this.inspector.selectedTime ?? Infinity, this.story.command_run);
     this.address.requestWrite();
   }
 }

@@ -72,7 +72,7 @@ def test_everything_the_folder_tells_is_on_the_page(tmp_path):
     text = render_report(Recording.open(tmp_path))
     page = Page(text)
     assert page.loads == []
-    assert len(page.scripts) == 13  # the data and twelve scripts of ours
+    assert len(page.scripts) == 14  # the data and thirteen scripts of ours
     assert orjson.loads(page.scripts[0])["faults"][0]["did"] == "cut n1 <b>off</b>"
     for words in (
         "Consistent, partially unavailable",

@@ -3,6 +3,7 @@
 from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.driver.cli import main
 from tests.driver.analysis.messages.recordings import announce, record
+from tests.driver.analysis.report.failover import record_failover
 from tests.monitor.raft.wire import message, put
 
 
@@ -16,8 +17,9 @@ def test_names_and_keys_cannot_become_syntax_and_a_lost_message_has_a_cross(tmp_
         "sequenceDiagram",
         "    participant p1 as a#58;1",
         "    participant p2 as end",
-        "    p2->>p1: 0.0000 s MsgProp, put k#59;#35; = #60;b#62;",
-        "    p1-xp2: 0.0010 s MsgHeartbeat, term 2, commit 7, [drop MsgHeartbeat term 2 index 0], lost",
+        "    p2->>p1: 0.0000 s MsgProp put k#59;#35; = #60;b#62;",
+        "    Note over p1: 0.0010 s a#58;1 leads term 2",
+        "    p1-xp2: 0.0010 s MsgHeartbeat t2 c7",
     ]
 
 
@@ -32,3 +34,15 @@ def test_a_long_diagram_is_cut_with_a_note_unless_a_limit_is_given(tmp_path, cap
 
     assert main([*command, "--limit", "205"]) == 0
     assert capsys.readouterr().out.count("->>") == 205
+
+
+def test_a_diagram_has_the_kill_before_its_messages_and_the_new_leader(tmp_path, capsys):
+    where = "MsgVote or MsgVoteResp or (term = 3 and first_index = 2)"
+    assert main(["messages", str(record_failover(tmp_path)), "--format", "mermaid", "--where", where]) == 0
+    assert capsys.readouterr().out.splitlines()[-5:] == [
+        "    Note over p1: -1.0020 s n1 was killed",
+        "    p2->>p3: 0.0000 s MsgVote t3 2/1",
+        "    p3->>p2: 0.0010 s MsgVoteResp t3 granted",
+        "    Note over p2: 0.0080 s n2 leads term 3",
+        "    p2->>p3: 0.0080 s MsgApp t3 i1 put key2 = v",
+    ]
