@@ -206,7 +206,5 @@ class Application:
         text = f"exited with status {status}" if status >= 0 else f"died of signal {-status}"
         if ending is EventKind.STOPPED:
             text += " after SIGTERM"
-        if status == 0 or not self._spec.check:
-            return EventKind.EXITED, text
-        # The output is private: a program that refuses an argument prints it.
-        return EventKind.FAILED, f"{text} (its output is in clients/{self.name}/{self._processes.log.name})"
+        # Its output is private, and is not quoted: a program that refuses an argument prints it.
+        return EventKind.EXITED if status == 0 or not self._spec.check else EventKind.FAILED, text

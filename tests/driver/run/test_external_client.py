@@ -81,7 +81,8 @@ def test_a_failed_instance_is_not_a_failure_of_the_cluster(tmp_path):
     results = json.loads(done.stdout)
     assert results["verdicts"] == {"application": "invalid", "cluster": "valid"}
     assert results["operations"]["write"]["ok"] == 2
-    assert "status 1 (its output is in clients/c2/stdout.log)" in results["checkers"]["application"]["sentence"]
+    assert "c2 exited with status 1" in results["checkers"]["application"]["sentence"]
+    assert "clients/c2/stdout.log" in results["explanations"][0]["blame"]
     assert raftmon("check", cwd=tmp_path).returncode == 1
     assert "--trust" in raftmon("run", "--replay", "latest", cwd=tmp_path).stderr
 

@@ -38,7 +38,7 @@ def spawn(group, script, **options):
             "printf oops >&2; exit 3",
             True,
             "invalid",
-            "with status 3 (its output is in clients/c1/stdout.log)",
+            "c1 exited with status 3",
         ),
         ("kill -KILL $$", True, "invalid", "c1 died of signal 9"),
         ("exit 3", False, "valid", "1 instance"),
