@@ -26,6 +26,8 @@ COMMANDS = {
         "--lost --json",
         "--follow --limit 5",
         "--around 0 --format mermaid",
+        "--logs-at 1",
+        "--format transcript",
         "--stats --verbose",
         "--trace k0",
         "--trace index:9",
