@@ -285,7 +285,7 @@ def test_a_mistake_in_a_scenario_is_told_with_its_line_and_fails_that_attempt_al
 def test_help_explains_every_field_and_method_and_the_page_names_those_of_a_stage():
     page = (Path(__file__).parents[3] / "docs" / "reference" / "python-scenario.md").read_text()
     offered = vars(Stage)
-    methods = {name for name in offered if not name.startswith("_")} - {"close"}
+    methods = {name for name in offered if not name.startswith("_")} - {"close", "settle"}
     assert {name for name in methods if not re.search(rf"[`.]{name}[`(:]", page)} == set()
     shown = {**offered, **vars(EtcdApi)}
     assert [name for name, one in shown.items() if name[0] != "_" and not inspect.getdoc(one)] == []

@@ -182,8 +182,8 @@ def test_a_folder_with_another_configuration_and_no_mark_is_no_run(changed: dict
 
 def test_a_run_that_a_newer_raftmon_recorded_is_refused_with_both_numbers(tmp_path: Path):
     run = made(tmp_path)
-    run.save(CONFIG, OLDEST | {"format": 4})
-    with pytest.raises(InputError, match="is of format 4, and this raftmon reads formats up to 3"):
+    run.save(CONFIG, OLDEST | {"format": 5})
+    with pytest.raises(InputError, match="is of format 5, and this raftmon reads formats up to 4"):
         find_run(run.path.name, tmp_path)
 
 

@@ -17,7 +17,8 @@ def test_a_forged_message_is_announced_once_per_kind_and_recorded():
 
     assert transmit(*network.connect(), APPEND) == APPEND + SECOND_VOTE + VOTE
     assert announced == ["MsgVote"]
-    assert network.counters() == {"packets": 1, "hits": 1, "bytes": 0, "errors": 0, "changed": 1}
+    counts = {"packets": 1, "hits": 1, "bytes": 0, "errors": 0, "changed": 1, "first_change_ns": 1_000_000_000}
+    assert network.counters() == counts
     assert network.take_reports()[0] == (
         "forged MsgVote n1->n2 term 2 log_term 0 index 0 commit 0 reject 0 by r1",
         True,

@@ -44,7 +44,8 @@ def test_a_rewrite_changes_the_field_and_records_both_values(codec):
 
     assert caller.send(VOTE + APPEND).comment == "rewrite MsgVote term 1 index 0 (term 1 -> 10) by r1 at 1000>9:100"
     assert server.read() == b"MsgVote term=10\n" + APPEND
-    assert network.counters() == {"packets": 1, "hits": 1, "bytes": 0, "errors": 0, "changed": 1}
+    counts = {"packets": 1, "hits": 1, "bytes": 0, "errors": 0, "changed": 1, "first_change_ns": 1_000_000_000}
+    assert network.counters() == counts
 
 
 def test_a_rewrite_leaves_a_message_alone_that_has_the_value(codec):

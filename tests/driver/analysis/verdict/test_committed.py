@@ -49,7 +49,7 @@ def judged(
             Entry(
                 1,
                 1 if together else index,
-                b"x",
+                repr(one).encode(),
                 0,
                 lambda _kind, _data, one=one: tuple(
                     LoggedOperation(name, key.encode(), value, effect=effect)

@@ -153,7 +153,7 @@ def test_a_node_comes_back_with_an_empty_disk_or_another_release(
             did.append(f"upgrade {node} {server}")
 
     class Changes:
-        def __init__(self, _cluster: Any) -> None: ...
+        def __init__(self, _cluster: Any, **_limits: Any) -> None: ...
         def remove(self, node: str) -> None:
             did.append(f"remove {node}")
 
