@@ -268,7 +268,8 @@ class DamagedFile(OnNodes):
         if not end:
             raise Unavailable(f"{node} has written {missing}")
         path = files[-1].resolve()
-        if not path.is_relative_to(target.folder.path.resolve()):
+        # The data folder is known to be the node's own, but it may be in memory.
+        if not any(path.is_relative_to(home.resolve()) for home in (folder, target.folder.path)):
             raise Unavailable(f"{node} keeps its {self._noun} in {path}, and raftmon damages no file outside the run")
         return files[-1], end
 

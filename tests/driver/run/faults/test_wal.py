@@ -50,6 +50,16 @@ def test_a_log_outside_the_run_is_not_damaged(tmp_path_factory, name: str):
     assert mine.read_bytes() == before
 
 
+def test_a_log_is_damaged_while_the_nodes_folders_are_in_memory(tmp_path_factory):
+    target = FakeTarget()
+    target.with_system(tmp_path_factory.mktemp("run"))
+    folder = target.log_folder("n2")
+    folder.symlink_to(folder.rename(tmp_path_factory.mktemp("memory") / "n2"))
+    before = log_of(target, "n2").read_bytes()
+    make_fault("wal-flip", {"node": "n2"}, NODES).start(target, Random(1))
+    assert log_of(target, "n2").read_bytes() != before
+
+
 def test_flip_inverts_one_bit_of_the_tail(tmp_path: Path):
     target = FakeTarget()
     target.with_system(tmp_path)
