@@ -13,6 +13,7 @@ from pathlib import Path
 
 from raftmon.setup.errors import InputError, is_full
 from raftmon.setup.util.deferred_imports import deferred_imports
+from raftmon.setup.util.private_files import limit_mode
 
 with deferred_imports():
     import psutil
@@ -22,8 +23,9 @@ with deferred_imports():
 def written_whole(target: Path) -> Iterator[Path]:
     """Yield a path to write to. It replaces ``target`` after the block, and is deleted if the block fails.
 
-    A symbolic link is followed, and a replaced file keeps its mode and, if possible, its owner. A pipe or a device is
-    yielded itself. Raises an OSError with the name of ``target`` on a full disk, and InputError for a wrong place.
+    A symbolic link is followed, and a replaced file keeps its owner if possible, and its mode unless the content is
+    private. A pipe or a device is yielded itself. Raises an OSError with the name of ``target`` on a full disk, and
+    InputError for a wrong place.
     """
     try:
         if _is_stream(target):
@@ -74,6 +76,8 @@ def _staged(file: Path, name: str) -> Iterator[Path]:
     if _is_mount_point(file):  # as after docker -v: it cannot be replaced, and its folder may be read-only
         with tempfile.TemporaryDirectory(prefix="raftmon-") as folder:
             yield Path(folder, name)
+            with contextlib.suppress(OSError):  # only its owner may change its mode
+                file.chmod(limit_mode(stat.S_IMODE(file.stat().st_mode)))
             shutil.copyfile(Path(folder, name), file)
         return
 
@@ -86,7 +90,7 @@ def _staged(file: Path, name: str) -> Iterator[Path]:
             with contextlib.suppress(OSError):  # only root may give a file away
                 os.chown(draft, earlier.st_uid, earlier.st_gid)
             with contextlib.suppress(OSError):  # FAT has no modes
-                draft.chmod(stat.S_IMODE(earlier.st_mode))
+                draft.chmod(limit_mode(stat.S_IMODE(earlier.st_mode)))
         draft.replace(file)
 
 

@@ -5,6 +5,9 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Iterator
+from contextvars import ContextVar
+
+_IS_PRIVATE = ContextVar("is_private", default=False)
 
 
 @contextlib.contextmanager
@@ -17,7 +20,14 @@ def creating_private_files(is_wanted: bool = True) -> Iterator[None]:
         yield
         return
     usual = os.umask(0o077)
+    token = _IS_PRIVATE.set(True)
     try:
         yield
     finally:
+        _IS_PRIVATE.reset(token)
         os.umask(usual)
+
+
+def limit_mode(mode: int) -> int:
+    """Return the mode for a file that had ``mode``, and gets new content. Private content is only for the owner."""
+    return mode & 0o700 if _IS_PRIVATE.get() else mode

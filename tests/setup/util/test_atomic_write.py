@@ -10,6 +10,7 @@ import pytest
 
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import write_whole, written_whole
+from raftmon.setup.util.private_files import creating_private_files
 
 
 def test_an_interrupted_output_leaves_the_folder_as_it_was(tmp_path):
@@ -34,6 +35,15 @@ def test_a_new_file_has_the_usual_mode_and_a_replaced_one_keeps_its_own(tmp_path
     target.chmod(0o640)
     write_whole(target, "é")
     assert (stat.S_IMODE(target.stat().st_mode), target.read_bytes()) == (0o640, "é".encode())
+
+
+def test_private_content_does_not_get_the_mode_of_the_file_that_it_replaces(tmp_path):
+    target = tmp_path / "page.html"
+    target.touch()
+    target.chmod(0o644)
+    with creating_private_files():
+        write_whole(target, "private")
+    assert stat.S_IMODE(target.stat().st_mode) == 0o600
 
 
 def test_a_link_is_followed_also_to_a_missing_file(tmp_path):
@@ -86,6 +96,10 @@ def test_a_file_that_is_mounted_by_itself_gets_the_content(tmp_path, folder_mode
     folder.mkdir()
     (folder / "out").touch()
     with mounted(folder, folder, folder_mode), mounted(host, folder / "out", "rw"):
-        write_whole(folder / "out", "new")
-    assert host.read_text() == "new"
+        write_whole(folder / "out", "public")
+        assert host.read_text() == "public"
+        host.chmod(0o644)
+        with creating_private_files():
+            write_whole(folder / "out", "new")
+    assert (host.read_text(), stat.S_IMODE(host.stat().st_mode)) == ("new", 0o600)
     assert [path.name for path in folder.iterdir()] == ["out"]
