@@ -109,6 +109,20 @@ def test_a_mark_of_two_meanings_is_read_if_the_order_of_the_times_is_certain(tmp
 
 
 @pytest.mark.parametrize(
+    ("header", "first", "second"),
+    [
+        ("start_ms;latency_ns", "1,000;1,500", "1,001;1,500"),
+        ("start;latency_ms", "1.000;1.500", "2.000;1.500"),
+        ("start_ns;end", "1,000;2,000", "3,000;4,000"),
+        ("start;end", "1.000;1.500ms", "2.000;2.500ms"),
+    ],
+)
+def test_a_mark_of_two_meanings_is_refused_if_the_times_do_not_scale_alike(tmp_path, header, first, second):
+    with pytest.raises(InputError, match="can be read in two ways"):
+        read(tmp_path, f"process;f;value;{header}\n0;write;1;{first}\n1;read;1;{second}\n")
+
+
+@pytest.mark.parametrize(
     ("time", "words"),
     [
         ("1.7E+12", "'1.7E+12' in call_ns was rounded by a spreadsheet: show the column as numbers"),
