@@ -8,9 +8,10 @@ other. ``format`` has the version of the format.
 
 from __future__ import annotations
 
-import shutil
+import contextlib
+import fcntl
 from collections import Counter
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Set
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
@@ -70,15 +71,15 @@ class Corpus(Generic[S]):
     _rarities: list[float] = field(default_factory=list)  # of ``kept``, until the next trial
 
     @classmethod
-    def open(cls, folder: Path, read: Callable[[Mapping[str, Any]], S] | None, *, fresh: bool = False) -> Corpus[S]:
-        """Return the corpus in a folder, which is created if it is missing. ``fresh`` removes its contents first.
+    def open(cls, folder: Path, read: Callable[[Mapping[str, Any]], S] | None) -> Corpus[S]:
+        """Return the corpus in a folder, which is created if it is missing.
 
         Schedules for which ``read`` raises KeyError or InputError are skipped. If ``read`` is None, all schedules are.
         Raises InputError if the folder cannot be written, has other contents, or was written by a newer raftmon.
         """
         corpus = cls(folder)
         try:
-            _prepare_folder(folder, fresh=fresh)
+            _prepare_folder(folder)
             corpus.hear_others()
 
             schedules_file = folder / "schedules.jsonl"
@@ -157,11 +158,35 @@ class Corpus(Generic[S]):
         return chosen
 
 
-def _prepare_folder(folder: Path, *, fresh: bool) -> None:
+@contextlib.contextmanager
+def lock_corpus(folder: Path, *, fresh: bool) -> Iterator[None]:
+    """Keep other searches from emptying a corpus during the block. ``fresh`` empties it first.
+
+    Raises InputError if another search uses it then, and as ``Corpus.open`` does.
+    """
+    states_file = folder / "states.txt"
+    with contextlib.ExitStack() as stack:
+        try:
+            if not (fresh and states_file.exists()):
+                _prepare_folder(folder)
+            states = stack.enter_context(states_file.open("r+b"))
+            if fresh:
+                fcntl.flock(states, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                states.truncate()
+                for name in ("schedules.jsonl", "curve.csv"):  # runs of the same name are in this folder too
+                    (folder / name).unlink(missing_ok=True)
+                (folder / "format").write_text(f"{CORPUS_FORMAT}\n")
+            fcntl.flock(states, fcntl.LOCK_SH)
+        except BlockingIOError:
+            raise InputError(f"another search uses {folder}: wait for it, or leave --fresh out") from None
+        except OSError as error:
+            raise InputError(f"{folder} cannot be written ({error.strerror}): give --store another folder") from error
+        yield
+
+
+def _prepare_folder(folder: Path) -> None:
     """Create the missing files of a corpus. Raises InputError if the folder has other contents or a newer format."""
     states_file = folder / "states.txt"
-    if fresh and states_file.exists():
-        shutil.rmtree(folder)
     if folder.exists() and any(folder.iterdir()) and not states_file.exists():
         raise InputError(f"{folder} exists and is not an exploration: give --name another name")
     folder.mkdir(parents=True, exist_ok=True)

@@ -15,7 +15,7 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.registry import fault_kind
 from raftmon.driver.run.faults.schedule import PlannedFault, fault_and_options, schedule_text
 from raftmon.driver.run.plan import make_plan, provide
-from raftmon.driver.search.corpus import Corpus
+from raftmon.driver.search.corpus import Corpus, lock_corpus
 from raftmon.driver.search.engine.budget import Budget
 from raftmon.driver.search.engine.loop import Engine
 from raftmon.driver.search.engine.report import (
@@ -46,8 +46,14 @@ def search_faults(config: FaultSearchConfig, say: Say = say_nothing) -> FaultSea
     run = config.run
     kinds = possible_pool(run, config.faults)
     folder = config.store / (run.name or f"explore-{run.system_name}-{run.workload}")
-    corpus = Corpus.open(folder, Schedule.reader(run.duration_s), fresh=config.fresh)
+    with lock_corpus(folder, fresh=config.fresh):
+        return _search_on_clusters(config, Corpus.open(folder, Schedule.reader(run.duration_s)), kinds, say)
 
+
+def _search_on_clusters(
+    config: FaultSearchConfig, corpus: Corpus[Schedule], kinds: list[tuple[str, dict[str, str]]], say: Say
+) -> FaultSearchResult:
+    run = config.run
     # A cluster gets the disks and spare nodes that its planned faults need, so plan one of each kind.
     all_faults = schedule_text([_sample_fault(name, options) for name, options in kinds])
     cluster_config = replace(run, name=None, faults=all_faults)

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.hooks import leave_backup_out
-from raftmon.driver.search.corpus import Corpus
+from raftmon.driver.search.corpus import Corpus, lock_corpus
 from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES, check_minutes
 from raftmon.driver.search.engine.report import check_scenario_file, exit_status, written_if_room
 from raftmon.driver.search.engine.subject import Subject
@@ -140,7 +140,6 @@ def search_messages(config: MessageSearchConfig, say: Say = say_nothing) -> Mess
         say("this search leaves the backup out, because it must know every entry of the log")
 
     corpus_folder = Path(config.store, f"explore-{Path(config.system).stem}-register")
-    corpus: Corpus[GeneratedSchedule] = Corpus.open(corpus_folder, None, fresh=config.fresh)
     request = ClusterRequest(
         subject,
         seed,
@@ -154,14 +153,14 @@ def search_messages(config: MessageSearchConfig, say: Say = say_nothing) -> Mess
         learns=config.seed is None and not config.blind,
         scenario_folder=output.parent,
     )
-    with _open_lanes(config, request, say) as lanes:
+    with lock_corpus(corpus_folder, fresh=config.fresh), _open_lanes(config, request, say) as lanes:
         total = lanes.run()
+        corpus: Corpus[GeneratedSchedule] = Corpus.open(corpus_folder, None)
 
     for finding in total.found:
         if finding.repeatable:
             _save_scenario(finding, output, say)
 
-    corpus.hear_others()
     return MessageSearchResult(
         server=config.server or config.system,
         seed=seed,

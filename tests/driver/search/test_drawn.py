@@ -7,12 +7,14 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.search.corpus import Corpus
+from raftmon.driver.search.corpus import Corpus, lock_corpus
 from raftmon.driver.search.messages.executor import ScheduleExecutor
 from raftmon.driver.search.messages.generator import GeneratedSchedule, ScheduleGenerator, ScheduleParameters
 from raftmon.driver.search.messages.in_flight import WireStates
 from raftmon.driver.search.messages.systems import SEARCHED
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import TakenMessage
+from raftmon.setup.errors import InputError
 from tests.driver.search.fake import FakeNetwork, search_fake
 
 NODES = ("n1", "n2", "n3")
@@ -70,7 +72,21 @@ def test_searches_side_by_side_learn_from_each_other(tmp_path: Path) -> None:
     assert second.add(draws.fresh(), {"b", "c"}, 1.0, "") == 1
     assert first.add(draws.fresh(), {"a", "b", "c"}, 2.0, "") == 0
     assert len(Corpus.open(tmp_path / "c", draws.read).kept) == 2
-    assert not Corpus.open(tmp_path / "c", draws.read, fresh=True).states
+
+
+def test_fresh_empties_only_the_corpus_and_not_while_another_search_uses_it(tmp_path: Path) -> None:
+    draws = drawer()
+    folder = tmp_path / "c"
+    with lock_corpus(folder, fresh=True), lock_corpus(folder, fresh=False):
+        Corpus.open(folder, draws.read).add(draws.fresh(), {"a"}, 1.0, "")
+        with pytest.raises(InputError, match="another search uses"), lock_corpus(folder, fresh=True):
+            pass
+        assert Corpus.open(folder, draws.read).states == {"a"}
+
+    run = RunFolder.create(tmp_path, "c")
+    with lock_corpus(folder, fresh=True):
+        corpus = Corpus.open(folder, draws.read)
+    assert (corpus.states, corpus.kept, run.is_run) == (set(), [], True)
 
 
 @pytest.mark.slow
