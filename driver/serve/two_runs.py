@@ -12,6 +12,7 @@ from raftmon.driver.analysis.run_diff import differences
 from raftmon.driver.storage.index import verdict_of
 from raftmon.driver.storage.private_data import has_programs
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.driver.storage.system_title import format_system_title, mask_secrets
 
 _ALWAYS_SHOWN = ("workload", "faults", "nodes", "clients", "keys", "duration_s", "seed")
@@ -29,7 +30,8 @@ class _Row(NamedTuple):
 
 def render_two_runs(left: Recording, right: Recording) -> str:
     """Return the page."""
-    old, new = _describe_results(left), _describe_results(right)
+    with open_shared(left.folder) as shared_left, open_shared(right.folder) as shared_right:
+        old, new = (_describe_results(Recording(shared.folder)) for shared in (shared_left, shared_right))
     results = [
         _Row(name, old.get(name), new.get(name), differs=name == "verdict" and old[name] != new[name])
         for name in old | new
@@ -61,6 +63,8 @@ def _compare_settings(left: Recording, right: Recording) -> list[_Row]:
         values = [mask_secrets(settings.get(name)) for settings in (old, new)]
         if name == "programs" and (has_programs(left) or has_programs(right)):
             values = ["…", "…"]
+        if name == "rule_options":
+            values = [[f"{option.partition('=')[0]}=…" for option in options or ()] for options in values]
         if name not in _OF_THE_SYSTEM:
             rows.append(_Row(name, values[0], values[1], differs=name in differing))
     return rows

@@ -164,7 +164,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     names_code: bool = False
     has_secret: bool = False
     has_program: bool = False
-    """Whether ``cluster.on`` or ``raftmon exec`` ran the user's code on a host."""
+    """Whether ``cluster.on``, ``cluster.endpoints`` or ``raftmon exec`` let the user's code reach the nodes."""
     from_backup: bool = False
     shared_copy: str = ""
     """What a shared copy of a private run lacks."""

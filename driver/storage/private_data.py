@@ -47,7 +47,7 @@ def note_secret(folder: RunFolder) -> None:
 
 
 def note_program(folder: RunFolder) -> None:
-    """Record that the user's own code ran on a host, in a way that leaves no file in the run."""
+    """Record that the user's own code could reach the nodes, in a way that leaves no file in the run."""
     if (folder.path / CONFIG).exists() and not folder.read(CONFIG).get("has_program"):
         update_config(folder, has_program=True)
 

@@ -103,7 +103,7 @@ def _copy_run(recording: Recording, copy: RunFolder) -> str:
     own_keys = _choose_keys(recording)
     has_history = own_keys != ()
     _copy_records(recording, copy, has_history=has_history)
-    _copy_messages(folder, copy, own_keys)
+    _copy_messages(recording, copy, own_keys)
     if has_history:
         for path in filter(_is_regular, (folder.path / name for name in _HISTORIES)):
             shutil.copyfile(path, copy.path / path.name)
@@ -160,7 +160,7 @@ def _is_regular(path: Path) -> bool:
 def _copy_records(recording: Recording, copy: RunFolder, *, has_history: bool) -> None:
     """Write the listed fields of the files of JSON. They are cut together, because one quotes the other."""
     files = _select_records(recording.folder, has_history=has_history)
-    options = [*recording.settings.rule_options, *recording.monitor_config.rule_options]
+    options = _list_rule_options(recording)
     if results := files.get(RESULTS):
         _settle_checks(recording, results)
     if has_programs(recording):
@@ -266,9 +266,13 @@ def _drop_errors(incident: Incident) -> Incident:
     return replace(incident, phases=tuple(phases))
 
 
-def _copy_messages(folder: RunFolder, copy: RunFolder, own_keys: Collection[str] | None) -> None:
-    path = folder.messages
+def _list_rule_options(recording: Recording) -> list[str]:
+    return [*recording.settings.rule_options, *recording.monitor_config.rule_options]
+
+
+def _copy_messages(recording: Recording, copy: RunFolder, own_keys: Collection[str] | None) -> None:
+    path = recording.folder.messages
     if _is_regular(path):
         # A damaged database is left out.
         with contextlib.suppress(sqlite3.DatabaseError, InputError), open_messages(path) as source:
-            copy_database(source, copy.messages, own_keys)
+            copy_database(source, copy.messages, own_keys, with_comments=not _list_rule_options(recording))

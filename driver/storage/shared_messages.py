@@ -9,13 +9,19 @@ from pathlib import Path
 
 from raftmon.driver.storage.quotes import LEFT_OUT
 from raftmon.driver.storage.shared_fields import MESSAGE_COLUMNS
+from raftmon.monitor.raft.treatment import RuleEffect, parse_treatment
 
 _OPERATIONS_WITHOUT_DATA = ("noop", "conf_change", "compaction", "alarm", "lease_", "cluster_", "downgrade_")
 _MEMBER_KEYS = ("/0/members/", "/0/version")
 
 
-def copy_database(source: sqlite3.Connection, target: Path, own_keys: Collection[str] | None = ()) -> None:
-    """Copy the messages. Entries keep their contents only if they have one of ``own_keys``, or any key with None."""
+def copy_database(
+    source: sqlite3.Connection, target: Path, own_keys: Collection[str] | None = (), *, with_comments: bool = True
+) -> None:
+    """Copy the messages. Entries keep their contents only if they have one of ``own_keys``, or any key with None.
+
+    Unless ``with_comments``, a verdict keeps only the steps that raftmon can tell from the comment of a user's rule.
+    """
 
     def is_harmless(operation: str, key: str | None) -> bool:
         if operation.startswith(_OPERATIONS_WITHOUT_DATA):
@@ -37,7 +43,15 @@ def copy_database(source: sqlite3.Connection, target: Path, own_keys: Collection
             "WHERE NOT is_harmless(operation, key)",
             (LEFT_OUT,),
         )
+        if not with_comments:
+            scratch.create_function("keep_steps", 1, _keep_steps)
+            scratch.execute("UPDATE messages SET verdict = keep_steps(verdict) WHERE verdict IS NOT NULL")
         scratch.execute("VACUUM INTO ?", (str(target),))
+
+
+def _keep_steps(verdict: object) -> str:
+    steps = parse_treatment(str(verdict)).steps
+    return ", ".join(step.text for step in steps if step.effect is not RuleEffect.OTHER) or LEFT_OUT
 
 
 def _clear_unlisted(database: sqlite3.Connection) -> None:

@@ -152,6 +152,7 @@ class TestCluster:
     def endpoints(self) -> list[str]:
         """The nodes' addresses for clients, as ``ADDRESS:PORT``, in the order of ``nodes``."""
         self.activity.note_program()
+        note_program(self.inner.folder)
         return self.inner.endpoints
 
     @property

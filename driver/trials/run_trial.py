@@ -14,12 +14,15 @@ from msgspec.structs import replace
 
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import options_of
+from raftmon.driver.storage.quotes import Quote, remove_quotes
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.rows import RunRow, summarize_results
 from raftmon.driver.trials.trial import Launcher, Trial
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.python_child import how_it_ended, module_command
+from raftmon.setup.util.shell_commands import find_option_values
 
 Details = TypeVar("Details")
 _SPARE_S = 120.0  # what a run may take beside the clients' work
@@ -55,14 +58,26 @@ class RunTrial(Trial):
             path = msgspec.json.decode(ended.stdout.splitlines()[-1], type=_PrintedRun).path
         except (IndexError, msgspec.DecodeError):
             without_output = f"it {how_it_ended(ended.returncode)}, without any output"
-            last_output = select_last_lines(ended.stderr.decode(errors="replace")) or without_output
-            row = RunRow(verdict="error", sentence=last_output, disturbed=False)
+            options = find_option_values(self.cell.options, "rule-option")
+            values = [Quote(option.partition("=")[2]) for _, _, option in options]
+            last_output = select_last_lines(remove_quotes(ended.stderr.decode(errors="replace"), values))
+            row = RunRow(verdict="error", sentence=last_output or without_output, disturbed=False)
         else:
             recording = Recording.open(Path(path))
-            row = replace(summarize_results(recording.results), path=path)
+            row = replace(_summarize_for_sharing(recording), path=path)
             if self.measure is not None:
                 row = replace(row, details=msgspec.to_builtins(_try_to_measure(recording, self.measure) or {}))
         return replace(row, exit_status=ended.returncode, seconds=seconds)
+
+
+def _summarize_for_sharing(recording: Recording) -> RunRow:
+    """Return a run's row with the sentences of its export, because rows go into JUnit files and pull requests."""
+    row = summarize_results(recording.results)
+    if not row.sentence:
+        return row
+    with open_shared(recording.folder) as shared:
+        public = summarize_results(Recording(shared.folder).results)
+    return replace(row, sentence=public.sentence, violations=public.violations)
 
 
 def read_details(row: RunRow, record_type: type[Details], measure: Callable[[Recording], Details]) -> Details | None:

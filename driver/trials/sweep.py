@@ -33,7 +33,7 @@ from raftmon.setup.util.shell_commands import find_option_values
 LEDGER = "ledger.sqlite"
 MATRIX = "matrix.json"
 PRIVATE_MATRIX = "private-matrix.json"
-"""Takes the place of ``MATRIX`` in a sweep with a secret and a program, whose arguments may spell it in any way."""
+"""Takes the place of ``MATRIX`` in a sweep with a program, an option of a rule, or a secret."""
 KEEP = ("all", "failed", "thin")
 """Which files of a valid run are kept: all, none, or all except its packets and node data."""
 
@@ -149,7 +149,8 @@ def _create_sweep(store: Path, name: str, matrix: Matrix, *, fail_over: bool) ->
     if folder.exists():
         raise InputError(f"{folder} exists and is not a sweep: give --name another name")
 
-    is_private = any(find_option_values(matrix.options, "client")) or bool(find_secrets(matrix.options))
+    has_private_option = any(any(find_option_values(matrix.options, name)) for name in ("client", "rule-option"))
+    is_private = has_private_option or bool(find_secrets(matrix.options))
     path = folder / (PRIVATE_MATRIX if is_private else MATRIX)
     stored = StoredMatrix(**msgspec.structs.asdict(matrix), fail_over=fail_over)
     try:

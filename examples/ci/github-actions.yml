@@ -76,12 +76,13 @@ jobs:
             rm "$SHARED.zip"
           done
 
+      # results-mine.xml is not uploaded: a failed assertion may quote a secret, and an artifact masks none.
       - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: raftmon
           include-hidden-files: true
           path: |
-            results*.xml
+            results.xml
             ${{ env.SHARED }}
             !${{ env.SHARED }}/**/nodes/**

@@ -259,6 +259,11 @@ def join_comment(steps: str, user_comment: str) -> str:
     return f"{steps or UNCHANGED}\n{user_comment}"
 
 
+def remove_user_comment(comment: str) -> str:
+    """Return only the monitor's line of a packet's comment."""
+    return comment.partition("\n")[0]
+
+
 @functools.lru_cache(maxsize=1024)
 def parse_treatment(comment: str) -> Treatment:
     """Return what a packet's comment, or the column ``verdict`` of an older database, says that the monitor did."""

@@ -319,6 +319,7 @@ def test_the_workflow_for_ci_does_what_it_says(built: Path, installed: Installed
         (artifact / file).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(tmp_path / file, artifact / file)
     assert not [*artifact.rglob("nodes")]
+    assert [file.name for file in artifact.glob("*.xml")] == ["results.xml"]  # the other quotes the user's programs
     for command, status in (("explain", 1), ("check", 1), ("timeline", 0)):
         words = [installed.bin / "raftmon", command, "--store", ".raftmon/shared"]
         done = subprocess.run(words, cwd=artifact, capture_output=True, text=True, check=False)

@@ -180,8 +180,9 @@ def test_an_earlier_sweep_with_a_password_in_its_program_is_resumed(tmp_path, mo
         open_sweep(tmp_path, name, MATRIX.change(options=("--client", "app other")), resume=True)
 
 
-def test_only_its_owner_can_read_the_programs_of_a_sweep(tmp_path):
-    matrix = MATRIX.change(options=("--client=app Zq81",))
+@pytest.mark.parametrize("option", ["--client=app Zq81", "--rule-option=hook=Zq81"])
+def test_only_its_owner_can_read_the_programs_and_the_rules_options_of_a_sweep(tmp_path, option):
+    matrix = MATRIX.change(options=(option,))
     open_sweep(tmp_path, "sw", matrix, resume=False).close()
     (path,) = (tmp_path / "sw").glob("*.json")
     assert (path.name, path.stat().st_mode & 0o777) == ("private-matrix.json", 0o600)

@@ -23,6 +23,7 @@ import pytest
 from raftmon.driver.analysis.exports.archive import unpack
 from raftmon.driver.analysis.verdict.judge import judge
 from raftmon.driver.cli import main
+from raftmon.driver.serve.two_runs import render_two_runs
 from raftmon.driver.storage import shared_copy
 from raftmon.driver.storage.private_data import is_private
 from raftmon.driver.storage.recording import Recording
@@ -56,6 +57,18 @@ def packet(view):
     print("posting to", hook)
     note(f"posting to {hook}")
     raise ValueError(f"cannot post to {hook[::-1]} or {hook}")
+"""
+COMMENTING_RULES = """
+from raftmon.rules import Copy, Verdict
+
+def configure(context):
+    global hook, failures
+    hook, failures = context.options["hook"], [ValueError(context.options["hook"])]
+
+def packet(view):
+    if failures:
+        raise failures.pop()
+    return Verdict((Copy(),), comment=f"posted, to {hook}")
 """
 CRASHING_SERVER = """
 import os, sys
@@ -187,6 +200,29 @@ def test_code_on_a_host_makes_the_run_private(cluster):
     assert not is_private(Recording(cluster.inner.folder))
     with cluster.on("c1"):
         assert is_private(Recording(cluster.inner.folder))
+
+
+@pytest.mark.cluster(nodes=1)
+def test_handing_out_the_endpoints_makes_the_run_private(cluster):
+    assert not is_private(Recording(cluster.inner.folder))
+    assert cluster.endpoints
+    assert is_private(Recording(cluster.inner.folder))
+
+
+@pytest.mark.servers
+@pytest.mark.sandbox
+def test_no_file_of_a_sweep_and_no_comment_has_the_value_of_a_rules_option(tmp_path):
+    (tmp_path / "comments.py").write_text(COMMENTING_RULES)
+    options = ["--duration=1", "--rate=20", "--rules=comments.py", "--rule-option=hook=https://n1/CANARYoption"]
+    swept = raftmon("sweep", "--name=mine", "--nodes=2", "--faults=none", "--", *options, cwd=tmp_path)
+    sweep = tmp_path / "store" / "mine"
+    run = find_run(None, tmp_path / "store").path
+    assert "option" in list_canaries(run / "packets.pcapng") & list_canaries(run / "messages.sqlite"), swept.stderr
+
+    shared = share(run, tmp_path / "shared")
+    assert list(search(sweep, shared, run / "report.html")) == [str(sweep / "private-matrix.json")]
+    assert "ValueError (left out)" in (sweep / "junit.xml").read_text()
+    assert "CANARY" not in render_two_runs(Recording.open(run), Recording(unpack(shared / "zip", tmp_path / "copy")))
 
 
 @pytest.mark.servers
