@@ -45,8 +45,11 @@ def find_answered(columns: Columns) -> NDArray[np.bool_]:
     return answered
 
 
-def find_served(columns: Columns) -> NDArray[np.bool_]:
-    """Return for each operation whether its answer shows that its node served clients."""
+def find_served(columns: Columns, local_reads: Sequence[str] = LOCAL_READS) -> NDArray[np.bool_]:
+    """Return for each operation whether its answer shows that its node served clients.
+
+    A node may refuse a cas from its own store, so its next request decides, unless that is one of the ``local_reads``.
+    """
     is_served = find_answered(columns)
     is_prompt = is_served & (columns.return_ns < columns.call_ns + round(OUTAGE_MS * 1e6))
     is_refusal = is_prompt & (columns.outcome != OUTCOME_OK)
@@ -54,7 +57,7 @@ def find_served(columns: Columns) -> NDArray[np.bool_]:
         return is_served
 
     asked = _number_asked_nodes(columns)
-    is_other = ~is_refusal & ~columns.are_of(SESSIONS)
+    is_other = ~is_refusal & ~columns.are_of((*SESSIONS, *local_reads))
     for node in np.unique(asked[is_refusal]):
         others = np.flatnonzero(is_other & (asked == node))
         others = others[np.argsort(columns.call_ns[others])]
@@ -246,7 +249,7 @@ def read_requests(
     has_returned = columns.return_ns != NEVER
     until_ns = np.where(has_returned, columns.return_ns, columns.call_ns + timeout_ns)
     is_failed_cas = columns.are_of(["cas"]) & (columns.outcome == OUTCOME_FAIL)
-    outcomes = find_answered(columns), find_served(columns), is_failed_cas
+    outcomes = find_answered(columns), find_served(columns, local_reads), is_failed_cas
     table = np.column_stack((columns.call_ns, until_ns, *outcomes, np.arange(len(asked)), asked))
     table = table[~columns.are_of(SESSIONS)]
     for start_ns, stop_ns, at_least in waits:  # another host may have got a last answer after this one began to wait

@@ -6,8 +6,8 @@ import pytest
 
 from raftmon.driver.analysis.report.timeline import _bin_operations
 from raftmon.driver.histories.history import History
-from raftmon.driver.histories.operation import Operation, Outcome
-from raftmon.driver.histories.outages import answer_times
+from raftmon.driver.histories.operation import NEVER, Operation, Outcome
+from raftmon.driver.histories.outages import answer_times, read_requests
 from raftmon.driver.scenarios.experiments.published import successes
 from raftmon.driver.storage.results import RunFacts
 from tests.driver.analysis.results.test_outages import list_outages
@@ -84,3 +84,22 @@ def test_a_refusal_by_a_node_that_goes_on_failing_does_not_split_an_outage(lette
 
 def test_such_a_refusal_ends_no_silence_in_the_comparison_of_runs():
     assert sorted(answer_times(play("wececw")) // STEP_NS) == [0, 4, 5]
+
+
+def test_a_refusal_between_local_reads_ends_no_outage():
+    def make(process, f, call_ms, outcome=Outcome.OK, **fields):
+        call_ns = call_ms * 1_000_000
+        return_ns = NEVER if outcome is Outcome.INFO else call_ns + 1_000_000
+        times = {"call_ns": call_ns, "return_ns": return_ns}
+        return Operation(index=call_ms, process=process, f=f, key="k", outcome=outcome, node="n1", **times, **fields)
+
+    operations = [make(0, "write", 0, value=1), make(0, "write", 5000, value=2)]
+    for second in range(5):  # the node has no quorum, and answers from its own store
+        operations += [
+            make(1, "cas", 1000 * second + 100, Outcome.FAIL, value=[7, 8], seen=1, has_seen=True),
+            make(1, "read", 1000 * second + 110, value=1),
+            make(2 + second, "write", 1000 * second + 120, Outcome.INFO, value=3),
+        ]
+
+    cluster, _ = read_requests(History(operations), 1_000_000_000, None, local_reads=["read"])
+    assert [(outage.start_s, outage.end_s) for outage in cluster.find_outages(0, 500)] == [(0.12, 5.001)]
