@@ -328,11 +328,8 @@ class Stage:
     @contextlib.contextmanager
     def paused(self, *nodes: str) -> Iterator[None]:
         """Stop nodes (SIGSTOP) for the length of a ``with`` block."""
-        self.cluster.pause(*nodes)
-        try:
+        with self.cluster.pause(*nodes):
             yield
-        finally:
-            self.cluster.resume(*nodes)
 
     def address(self, node: str) -> str:
         """Return the IP address at which clients reach a node."""

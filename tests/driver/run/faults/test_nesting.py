@@ -11,6 +11,7 @@ import pytest
 from raftmon.driver.run.cluster.members import REMOVED
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.run import Run
+from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.monitor.rules.actions.kinds import Pause
 from raftmon.setup.util.waiting import eventually
@@ -76,6 +77,15 @@ def test_a_direct_order_ends_all_holds(fixture, outer):
             with inject(fixture, inner):
                 pass
             assert read_state(fixture) == "running"
+
+
+@pytest.mark.parametrize("outer", ["step pause", "fault pause", "schedule pause"])
+def test_a_scenarios_pause_does_not_end_an_outer_one(fixture, outer):
+    with inject(fixture, outer):
+        with Stage.paused(SimpleNamespace(cluster=fixture), "n2", "n3"):
+            assert read_state(fixture, "n2") == "paused"
+        assert [read_state(fixture, node) for node in ("n2", "n3")] == ["running", "paused"]
+    assert read_state(fixture) == "running"
 
 
 def test_a_restart_leaves_no_hold_of_an_earlier_pause(fixture):
