@@ -111,6 +111,17 @@ def drawn_operations(random: Random, nodes: Sequence[str], leader: str) -> Progr
     return program
 
 
+def draw_operations_at_leader(random: Random, nodes: Sequence[str], leader: str) -> Program:
+    """Return ``drawn_operations`` with most writes at the leader, for clients that do not look for it."""
+    program: Program = []
+    writer = leader
+    for instruction, node in drawn_operations(random, nodes, leader):
+        if instruction == "write":
+            writer = leader if random.random() < _WRITE_TO_LEADER else node
+        program.append((instruction, node if instruction == "read" else writer))
+    return program
+
+
 _STEPS = 100
 """Priorities change only within this number of steps."""
 _BEATS = 2

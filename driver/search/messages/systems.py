@@ -14,6 +14,7 @@ from raftmon.driver.search.engine.subject import Subject
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file, whole_path
 from raftmon.setup.shipped_files import locate
+from raftmon.setup.util.file_names import has_suffix
 
 _NODES = 3
 _OWN = SearchedSystem()
@@ -54,6 +55,9 @@ def _describe_adapter_file(file: str, codecs: Iterable[str]) -> SearchedSystem:
         )
 
     searched = _OWN_IN_ORDER if codec is not None and codec.in_order else _OWN
+    if has_suffix(file, ".toml"):  # its writes stay at their node, and a follower may refuse them
+        searched = replace(searched, program="raftmon.driver.search.messages.generator:draw_operations_at_leader")
+
     # Schedules crash no node if the adapter declares that its system does not survive that.
     survives = hooks(adapter).survives
     if isinstance(survives, tuple | list) and CRASH not in survives:

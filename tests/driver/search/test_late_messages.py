@@ -10,6 +10,7 @@ from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecu
 from raftmon.driver.search.messages.generator import PctScheduler, ScheduleParameters, drawn_writes
 from raftmon.driver.search.messages.in_flight import InFlightMessages
 from raftmon.driver.search.messages.steps import RelativeNames
+from raftmon.driver.search.messages.systems import searched_system
 from raftmon.monitor.control.client import TakenMessage
 from tests.driver.search.fake import FakeNetwork
 
@@ -81,3 +82,15 @@ def test_a_lost_message_that_is_delivered_later_came_once(first: str, needs: str
     place, name = next((place, step[5:]) for place, step in enumerate(steps) if step.startswith("give "))
     played = ScheduleExecutor(FakeNetwork()).play(RecordedSteps([*steps[:place], f"{first} {name}", f"again {name}"]))
     assert (played.missed, played.beyond_tcp) == (0, needs)
+
+
+def test_most_writes_go_to_the_leader_of_a_toml_server(tmp_path):
+    file = tmp_path / "server.toml"
+    file.write_text(
+        'node = "true {host}"\nput = "PUT http://{host}:80/{key} {value}"\nget = "GET http://{host}:80/{key}"\n'
+    )
+    searched = searched_system(str(file), ["hashicorp-raft"])
+    programs = [searched.drawn(Random(seed), NODES, "n1") for seed in range(100)]
+    nodes = [node for program in programs for instruction, node in program if instruction == "write"]
+    assert set(nodes) == set(NODES), "a follower may forward writes"
+    assert nodes.count("n1") > 2 / 3 * len(nodes), "the client does not carry a refused write to the leader"
