@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from itertools import pairwise
 
 from raftmon.setup.process.exit_codes import is_clean, is_fatal_signal
@@ -21,11 +21,14 @@ _USAGE_PREFIXES = ("Usage:", "Usage of ")
 _FATAL = re.compile(r'\bFATAL\b|\bERROR .*\bfatal\b|^\{"level":"fatal"')
 _AFTER_FATAL = 100  # lines of its stack trace, and of other threads that go on logging
 
+_FATAL_SIGNAL = r"(Segmentation fault|Aborted|Bus error|Illegal instruction|Floating point exception)"
 _ABORT_REPORT = re.compile(
     r"panic: |fatal error: |SIG(SEGV|ABRT|BUS|FPE|ILL|TRAP|QUIT): |thread 'main'.* panicked at |Node\.js v\d"
     r"|(==\d+==ERROR|SUMMARY): (?!Undefined)\w+Sanitizer: |==\d+==ABORTING"
+    rf"|{_FATAL_SIGNAL}( \(core dumped\))?$|\S+: line \d+: +\d+ {_FATAL_SIGNAL} "  # of dash, and of bash
 )
-"""What a runtime prints when it gives up. An exception, in contrast, may have been caught and logged."""
+"""What a runtime prints when it gives up, or a shell about its child. An exception may have been caught and logged."""
+_UNCAUGHT_CODES = {1, 101}  # after an uncaught exception, and after a panic in Rust
 _TRACEBACK = "Traceback (most recent call last):"  # it is indented in a group of exceptions
 _TRACE_LINE = re.compile(
     r"$|\s|goroutine \d|created by |\[signal |[\w./*()\[\]-]+\(.*\)$|exit status \d|note: |stack backtrace:"
@@ -33,24 +36,28 @@ _TRACE_LINE = re.compile(
 _PYTHON_INTERRUPT = "KeyboardInterrupt"  # with which a server may leave its main loop
 
 
-def has_crashed(exit_code: int, lines: Sequence[str], *, may_be_wrappers: bool = False) -> bool:
+def has_crashed(
+    exit_code: int, lines: Sequence[str], *, may_be_wrappers: bool = False, declared: Collection[int] = ()
+) -> bool:
     """Whether a program has ended with a fatal signal or a crash report. ``lines`` are its last output.
 
     An exit code alone is no crash: after SIGTERM, Consul exits with 1. An exception before a clean exit is none either:
     a JVM logs those of its interrupted threads, and then exits with 143. If the code ``may_be_wrappers``, a clean one
-    proves nothing, because a start script need not pass on the code of its server.
+    proves nothing, because a start script need not pass on the code of its server. Neither does a ``declared``
+    code that an uncaught exception gives too.
     """
     if is_fatal_signal(exit_code) or _ends_with(lines, _ABORT_REPORT.match):
         return True
     if not lines or lines[-1] == _PYTHON_INTERRUPT or exit_code == -signal.SIGKILL:  # the kill has ended the output
         return False
-    if is_clean(exit_code) and not may_be_wrappers:
+    has_clean_code = is_clean(exit_code, set(declared) - _UNCAUGHT_CODES)
+    if has_clean_code and not may_be_wrappers:
         return False
 
     if any(map(_ABORT_REPORT.match, lines)) or _ends_with(lines, lambda line: _TRACEBACK in line, message_lines=1):
         return True
     ends_with_exception = _STACK_FRAME.match(lines[-1]) or _ends_with(lines, _RUST_PANIC.match, message_lines=1)
-    return bool(ends_with_exception) and not is_clean(exit_code)
+    return bool(ends_with_exception) and not has_clean_code
 
 
 def _ends_with(lines: Sequence[str], is_heading: Callable[[str], object], message_lines: int = 0) -> bool:

@@ -14,7 +14,7 @@ import signal
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -341,10 +341,12 @@ class NodeProcess:
         lines = self._read_last_lines(beside)
         return find_error(lines) if lines else "nothing"
 
-    def has_crashed(self) -> bool:
+    def has_crashed(self, clean_exit_codes: Collection[int] = ()) -> bool:
         """Whether the main program's last end was a crash. After SIGTERM, only its later output counts."""
         lines = self._read_last_lines(None, self._log_size_at_stop)
-        return has_crashed(self.exit_codes[-1], lines, may_be_wrappers=self._may_have_wrappers_code)
+        return has_crashed(
+            self.exit_codes[-1], lines, may_be_wrappers=self._may_have_wrappers_code, declared=clean_exit_codes
+        )
 
     def _read_last_lines(self, beside: str | None, offset: int = 0) -> list[str]:
         """Return the last lines of a log since the last start."""
@@ -400,28 +402,30 @@ class NodeProcess:
         tree = self._process_tree()
         self._signal(tree, signal.SIGTERM)
 
-        orphans_codes: list[int] = []
+        exit_codes: list[int] = []
         programs = {program.pid: program for program in self._list_programs()}
-        has_descendants = len(tree) > len(programs)
+        has_unseen_code = False
         try:
             while tree:
                 # Parents come first, so each process has either been reaped by its parent, or is an orphan of ours.
                 for process in tree:
                     left_s = max(0.0, deadline - time.monotonic())
                     if process.pid in programs:
-                        programs[process.pid].wait(left_s)
+                        exit_codes.append(programs[process.pid].wait(left_s))
                     elif (code := process.wait(left_s)) is not None:
-                        orphans_codes.append(int(code))
+                        exit_codes.append(int(code))
+                    else:  # its parent has got the code, and may be a script that drops it
+                        has_unseen_code = True
                 _ = self.alive  # notes the exit code
                 self._side_processes.clear()
                 tree = self._process_tree()  # a shutdown may start further programs
         except (subprocess.TimeoutExpired, psutil.TimeoutExpired):
-            orphans_codes.append(-signal.SIGKILL.value)
+            exit_codes.append(-signal.SIGKILL.value)
 
         self._kill(tree)
         if was_running:
-            self.exit_codes[-1] = choose_gravest([self.exit_codes[-1], *orphans_codes])
-            self._may_have_wrappers_code = has_descendants and not orphans_codes
+            self.exit_codes[-1] = choose_gravest([self.exit_codes[-1], *exit_codes])
+            self._may_have_wrappers_code = has_unseen_code
 
     def _list_programs(self) -> list[subprocess.Popen[Any]]:
         return [program for program in (self._process, *self._side_processes.values()) if program is not None]

@@ -157,7 +157,7 @@ class NodeLives:
 
             exit_code = process.exit_codes[-1]
             was_killed = exit_code == -signal.SIGKILL
-            has_crashed = process.has_crashed()
+            has_crashed = process.has_crashed(self._clean_exit_codes)
             if has_crashed:
                 how = ExitKind.CRASH_IN_STOP
             elif was_killed and time.monotonic_ns() - signalled_ns >= grace_s * 1e9:

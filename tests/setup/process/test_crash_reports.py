@@ -82,6 +82,9 @@ def test_a_crash_is_a_panic_a_traceback_or_a_fatal_signal(exit_code, output, is_
         (TRACEBACK, True),
         (f"{GO_PANIC}\nthe script has ended", True),
         (f"{TRACEBACK}\nshut down cleanly", False),
+        ("Segmentation fault (core dumped)\nthe script has ended", True),
+        ("./start.sh: line 4:    71 Aborted                 ./server", True),
+        ("Aborted 3 pending requests", False),
         ("java.lang.InterruptedException\n\tat Queue.take(Queue.java:7)", False),
     ],
 )

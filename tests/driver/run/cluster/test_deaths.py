@@ -2,6 +2,7 @@
 
 import signal
 import subprocess
+import sys
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -18,6 +19,7 @@ from raftmon.setup.util.waiting import until
 from tests.driver.run.cluster.fake_system import SLEEP
 from tests.driver.run.cluster.leaks import LeakWatch
 from tests.driver.run.cluster.simulation import CRASH, read_events
+from tests.driver.run.cluster.virtual_time import KERNEL_POLL_S
 from tests.support.run_logs import MemoryLog
 
 
@@ -104,7 +106,7 @@ def test_a_stop_is_judged_alike_behind_any_start_script(simulation, script, hand
     simulation.system.programs["n2"] = ["sh", "-c", START_SCRIPTS[script], "script", *server]
     simulation.system.clean_exit_codes = [7]
     cluster = simulation.start()
-    assert until(cluster.node_processes["n2"].output, 30, 0.01)
+    assert until(cluster.node_processes["n2"].output, 30, KERNEL_POLL_S)
 
     for node in ("n1", "n2", "n2"):
         cluster.stop(node, grace_s=0.1 if node == "n2" and how == "hang in a stop" else 30)
@@ -126,6 +128,51 @@ def test_a_kill_from_outside_is_a_death_even_after_a_pause_by_a_rule(simulation,
 
     assert [(row.node, row.exit_code) for row in cluster.list_exits()] == [("n2", -signal.SIGKILL)]
     assert not cluster.lives.is_paused_by_rule("n2")
+
+
+def stop_server(simulation, command):
+    """Stop n2, which runs this command, as soon as it has printed something. Return how the stop has failed."""
+    simulation.system.programs["n2"] = command
+    cluster = simulation.start()
+    assert until(cluster.node_processes["n2"].output, 30, KERNEL_POLL_S)
+    cluster.stop("n2", grace_s=30)
+    return [row.how for row in cluster.list_exits()]
+
+
+def make_server(handler):
+    """Return the command of a server without children. It runs Python statements at SIGTERM."""
+    source = f"import os, signal, sys, time, traceback\ndef end(*_): {handler}\nsignal.signal(15, end)\n"
+    return [sys.executable, "-uSc", source + "print('ready'); time.sleep(600)"]
+
+
+@pytest.mark.parametrize("outer", ["none", "dies first"])
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+@pytest.mark.parametrize(
+    ("handler", "failures"), [("sys.exit()", []), ("1 / 0", ["crash in a stop"]), ("os.abort()", ["crash in a stop"])]
+)
+def test_a_script_that_drops_the_exit_code_hides_no_crash(simulation, outer, shell, handler, failures):
+    inner = [shell, "-c", 'ulimit -c 0; trap : TERM; "$@"; exit 0', "inner", *make_server(handler)]
+    assert stop_server(simulation, ["sh", "-c", START_SCRIPTS[outer], "outer", *inner]) == failures
+
+
+@pytest.mark.parametrize(("exit_code", "failures"), [(7, []), (1, ["crash in a stop"])])
+def test_a_logged_exception_may_precede_a_declared_code_unless_a_crash_has_that_too(simulation, exit_code, failures):
+    simulation.system.clean_exit_codes = [exit_code]
+    handler = f"print('Traceback (most recent call last):', 'BrokenPipeError', sep=chr(10)); sys.exit({exit_code})"
+    assert stop_server(simulation, make_server(handler)) == failures
+
+
+@pytest.mark.parametrize(
+    ("handler", "failures"),
+    [("exit 0", []), ("exit 1", ["undeclared code in a stop"]), ("ulimit -c 0; kill -SEGV $$", ["crash in a stop"])],
+)
+def test_a_stop_also_judges_a_program_beside_the_server(simulation, handler, failures):
+    script = f"trap '{handler}' TERM; sh -c 'echo ready; exec sleep 600' & wait"
+    simulation.system.beside = {"sentinel": ["sh", "-c", script]}
+    cluster = simulation.start()
+    assert until(lambda: cluster.node_processes["n2"].tail("sentinel").endswith("\nready"), 30, KERNEL_POLL_S)
+    cluster.stop("n2", grace_s=30)
+    assert [row.how for row in cluster.list_exits()] == failures
 
 
 def test_the_crash_of_a_program_beside_the_server_is_logged(simulation):
