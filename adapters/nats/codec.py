@@ -243,6 +243,7 @@ class NatsTap(FramedTap):
         self._shared = shared
         self._has_greeted = joined
         self._is_account_route = False
+        self._given_name = out.directory.find_given_name(self.channel.source_address)
 
     def lost(self) -> None:
         self._shared.groups.note_gap()
@@ -317,7 +318,7 @@ class NatsTap(FramedTap):
             self.out.directory.renamed[peer] = name
 
     def _set_sender(self, name: str) -> None:
-        self.channel.source = self.peer.channel.target = name
+        self.channel.source = self.peer.channel.target = self._given_name or name
 
     def _read_raft_message(
         self, subject: bytes, reply: bytes, payload: bytes, raw: bytes, first: int, mark: int
@@ -456,6 +457,7 @@ class NatsTap(FramedTap):
         self, kind: str, source: str | None, group: str, term: int, first: int, mark: int, raw: bytes
     ) -> RaftMessage:
         """Return a group's message that arrived in the packets ``first`` to ``mark``, and remember its sender."""
+        source = self._given_name or source
         if source is not None and source != self.channel.source:
             self._set_sender(source)  # routes have one hop, so a message's author is the sender on this connection
         message = self.message(kind, term, first, mark, raw)

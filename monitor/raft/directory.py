@@ -209,6 +209,13 @@ class Directory:
             return None
         return {link.source: link.target, link.target: link.source}.get(node or "")
 
+    def find_given_name(self, address: str) -> str | None:
+        """Return the topology's name for ``IP:port``. Any port of a host belongs to its only node."""
+        host = address.rpartition(":")[0]
+        on_host = {name for known, name in self._names.items() if host in (known, known.rpartition(":")[0])}
+        is_unambiguous = len(on_host) == 1 and not is_loopback(host)
+        return self._names.get(address) or (on_host.pop() if is_unambiguous else None)
+
     def party(self, address: str) -> str:
         """Return the name of the node at ``IP:port``.
 
