@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass
 from enum import Enum, StrEnum, auto
 from typing import Self
@@ -178,3 +179,10 @@ class Cause(StrEnum):
     )
     NO_LEADER = Traits("no-leader", "no leader", "had no leader", role=CauseRole.UNKNOWN, ends_with_recovery=True)
     BEHIND = Traits("behind", "answers late or never", "did not keep up", role=CauseRole.UNKNOWN, is_slowness=True)
+
+
+def label_causes(causes: Sequence[Cause]) -> str:
+    """Return ``dead or refuses connections``, or ``not heard: unreachable or paused``."""
+    first, *others = (cause.traits.label for cause in causes)
+    separator = ": " if causes[0].traits.role is CauseRole.UNKNOWN else " or "
+    return f"{first}{separator}{' or '.join(others)}" if others else first

@@ -5,8 +5,8 @@ from __future__ import annotations
 import sqlite3
 
 from raftmon.driver.analysis.health.explanation.condition import assess
+from raftmon.driver.analysis.health.observations.detectors import observe
 from raftmon.driver.analysis.health.record import Diagnosis
-from raftmon.driver.analysis.health.symptoms.detectors import observe
 from raftmon.driver.analysis.health.visibility.reading import read_clusters
 from raftmon.driver.analysis.health.visibility.run import read_run
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic

@@ -13,7 +13,7 @@ from raftmon.driver.storage.incidents import Incident, tell_incidents
 
 NO_PROBLEM = "no problem found"
 WITHOUT_PACKETS = "the packets are missing, and messages that waited in TCP look like new ones"
-_MOST_INCIDENTS = 20
+_MAX_INCIDENTS = 20
 _READING_COMMAND = re.compile(r"`raftmon (messages|timeline)\b")
 
 
@@ -40,32 +40,43 @@ class MemberFacts:
     """What a capture shows of a member, before anything is explained. Seconds count from ``Diagnosis.zero_ns``."""
 
     member: str
-    role: str | None  # leader or follower when it was last heard, if that is known
+    role: str | None  # leader or follower when it was last heard, if decoded messages show that
     last_heard_s: float | None
     removed_s: float | None
     text: str  # these, and each silence with what became of its connections
 
 
 @dataclass(frozen=True, slots=True)
+class PossibleCause:
+    """A cause that the observations do not rule out, and the check that decides it."""
+
+    cause: Cause
+    reason: str
+    advice: str
+
+
+@dataclass(frozen=True, slots=True)
 class HealthFinding:
-    """A member's trouble. Times are on the clock of the message database."""
+    """An observation and its explanation. Times are on the clock of the message database."""
 
     cause: Cause
     member: str
     start_ns: int
     end_ns: int
     symptom: str  # what happened, and when
-    reason: str  # the cause and its evidence
+    reason: str  # the possible causes and their evidence
     advice: str  # what to check next; empty for most injected faults
     link: tuple[str, str] | None = None  # source and target, if the direction is known
     alternatives: tuple[Cause, ...] = ()  # causes that would look the same in this recording
     packets: tuple[int, ...] = ()  # numbered as in Wireshark
     ongoing: bool = False  # it lasts until the recording ends
     injected: str | None = None  # raftmon's faults and rules at that time; ``reason`` then begins with them
-    members: tuple[str, ...] = ()  # all that have this trouble, ``member`` first
+    members: tuple[str, ...] = ()  # all that have this problem, ``member`` first
     peers: tuple[str, ...] = ()  # the other ends of the links on which it was seen
     time_of_day: str = ""  # of the period; empty for a cluster that raftmon ran
     repeats_fault: bool = False  # the injected faults and the incidents tell all of it, so it is shown only on request
+    observed: str = ""  # what the packets show
+    possible_causes: tuple[PossibleCause, ...] = ()  # the likeliest first; empty if a run's records have the cause
 
     def to_json(self, zero_ns: int) -> dict[str, Any]:
         """Return the fields, and the times in seconds after ``zero_ns``."""
@@ -75,10 +86,16 @@ class HealthFinding:
         }
 
     def format_lines(self) -> list[str]:
-        """Return the symptom, and indented lines with the time, the cause and the advice."""
-        when = [f"  time: {self.time_of_day}"] if self.time_of_day else []
-        advice = [f"  next: {self.advice}"] if self.advice else []
-        return [self.symptom, *when, f"  cause: {self.reason}", *advice]
+        """Return the symptom, and indented lines with the time, the observation, and each cause with its check."""
+        lines = [self.symptom, *([f"  time: {self.time_of_day}"] if self.time_of_day else [])]
+        if not self.possible_causes:
+            return [*lines, f"  cause: {self.reason}", *([f"  next: {self.advice}"] if self.advice else [])]
+        lines.append(f"  seen: {self.observed}")
+        label = "cause" if len(self.possible_causes) == 1 else "likeliest cause"
+        for each in self.possible_causes:
+            lines += [f"  {label}: {each.reason}.", f"    next: {each.advice}"]
+            label = "or"
+        return lines
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,10 +109,11 @@ class Diagnosis:
     is_skipped: bool = False  # because of the recording's size
     condition: ClusterHealth = ClusterHealth.UNKNOWN
     headline: str = ""  # states the condition; empty if nothing was examined
-    notes: list[str] = field(default_factory=list)  # remarks on what is no trouble
+    notes: list[str] = field(default_factory=list)  # remarks on what is no problem
     members: list[str] = field(default_factory=list)
     facts: list[MemberFacts] = field(default_factory=list)  # only for a capture
-    leader: str | None = None  # at the end
+    leader: str | None = None  # at the end, by decoded messages
+    probable_leader: str | None = None  # the same, or else by the rhythm of the packets
     heartbeat_s: float | None = None  # the measured interval
     clusters: list[list[str]] = field(default_factory=list)  # the members of each
     leaderships: list[InferredLeadership] = field(default_factory=list)  # only if no message is decoded
@@ -115,6 +133,7 @@ class Diagnosis:
             "facts": list(map(asdict, self.facts)),
             "clusters": self.clusters,
             "leader": self.leader,
+            "probable_leader": self.probable_leader,
             "heartbeat_s": self.heartbeat_s,
             "incidents": [incident.to_json() for incident in self.incidents],
             "findings": [finding.to_json(self.zero_ns) for finding in self.findings],
@@ -143,7 +162,7 @@ class Diagnosis:
         is_brief = bool(self.brief_headline) and not with_evidence
         lines = [*(each.text for each in self.facts), ""] if self.facts else []
         lines += [self.brief_headline if is_brief else self.headline] if self.headline else []
-        told = tell_incidents(self.incidents, _MOST_INCIDENTS)
+        told = tell_incidents(self.incidents, _MAX_INCIDENTS)
         for text in map(Incident.format_evidence, self.incidents) if with_evidence else told:
             lines += ["", *text.split("\n")]
         findings = self.select_findings(with_repeats=with_repeats)

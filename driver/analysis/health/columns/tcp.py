@@ -27,6 +27,7 @@ _REPAIR_S = 1.0  # a gap that stays open for longer is part of an outage
 _MAX_DRIFT = 2e-4  # between two hosts' clocks
 _CLOCK_BITS = 17  # timestamps whose offsets differ only in these bits come from the same clock
 _MIN_CLOCK_SAMPLES = 10
+_TLS_CLOSE_BYTES = (23, 24, 31)  # an encrypted alert, by version and cipher
 
 
 @dataclass(frozen=True)
@@ -66,6 +67,11 @@ class Segments(Series):
     def is_new_data(self) -> Column:
         """For each segment, whether it carries data and is not a retransmission."""
         return np.asarray(self.is_new & (self.size > 0))
+
+    @property
+    def is_tls_farewell(self) -> Column:
+        """For each segment, whether it is the alert with which TLS ends a connection in order."""
+        return np.asarray(np.isin(self.size, _TLS_CLOSE_BYTES) & (self.content > 0))
 
     @property
     def wait_s(self) -> Column:

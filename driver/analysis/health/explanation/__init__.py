@@ -1,1 +1,1 @@
-"""Step 4: what explains the symptoms. ``troubles.py`` has the order of the decisions."""
+"""Step 4: what explains the observations. ``steps.py`` has the order of the decisions."""

@@ -1,4 +1,4 @@
-"""Decides a cluster's condition. Health needs evidence, and so does a lost quorum."""
+"""Decides a cluster's condition from the observations. Health needs evidence, and so does a lost quorum."""
 
 from __future__ import annotations
 
@@ -8,20 +8,22 @@ from typing import NamedTuple
 
 import numpy as np
 
-from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval, to_delays
+from raftmon.driver.analysis.health.explanation.candidates import CAUSES
+from raftmon.driver.analysis.health.explanation.explanation import Explanation
 from raftmon.driver.analysis.health.explanation.incidents import find_incidents
 from raftmon.driver.analysis.health.explanation.repeats import find_repeats
-from raftmon.driver.analysis.health.explanation.trouble import Trouble
-from raftmon.driver.analysis.health.explanation.troubles import explain_symptoms
+from raftmon.driver.analysis.health.explanation.steps import explain_observations
+from raftmon.driver.analysis.health.observations.membership import LEAVING, end_at_removals
+from raftmon.driver.analysis.health.observations.observation import EXITS, SILENCES, Observation, Sign
 from raftmon.driver.analysis.health.record import ClusterHealth
-from raftmon.driver.analysis.health.symptoms.membership import LEAVING, end_at_removals
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.incidents import Incident, PhaseKind
 from raftmon.setup.util.numeric_order import sort_numerically
+
+_USUAL_SIZE = 3  # at least. A follower's capture may show only itself and its leader
 
 
 class LostQuorum(NamedTuple):
@@ -37,19 +39,20 @@ class Assessment:
 
     traffic: PeerTraffic
     members: list[str]
-    symptoms: list[Symptom]  # all that the detectors found
-    troubles: list[Trouble]
-    notes: list[Symptom]
+    observations: list[Observation]  # all that the detectors found
+    leader: str | None  # at the end. Without decoded messages, it is only probable
+    explanations: list[Explanation]
+    notes: list[Observation]
     lost_quorum: LostQuorum | None
-    may_lack_quorum: bool  # it is lost if the members that refuse connections are dead
+    minority: Interval | None  # in which the capturing member reached no majority. The others may have had one
     incidents: list[Incident]
-    repeats: dict[Trouble, Incident | None]  # see ``find_repeats``
-    doubt: str  # why a recording without a trouble does not show health
+    repeats: dict[Explanation, Incident | None]  # see ``find_repeats``
+    doubt: str  # why a recording without a problem does not show health
 
     @property
     def is_unharmed(self) -> bool:
         """Whether a run's clients were served throughout, and its faults and rules only did what they were to do."""
-        are_mild = all(each in self.repeats and not each.silences for each in self.troubles)
+        are_mild = all(each in self.repeats and not each.silences for each in self.explanations)
         return are_mild and self.traffic.run.incidents is not None and not self.incidents and not self.doubt
 
     @property
@@ -57,88 +60,114 @@ class Assessment:
         """The worst during the recording."""
         if self.lost_quorum:
             return ClusterHealth.NO_QUORUM
-        if (self.troubles or self.incidents) and not self.is_unharmed:
+        if (self.explanations or self.incidents) and not self.is_unharmed:
             return ClusterHealth.DEGRADED
         return ClusterHealth.UNKNOWN if self.doubt else ClusterHealth.HEALTHY
 
 
-def assess(traffic: PeerTraffic, symptoms: list[Symptom]) -> Assessment:
-    """Explain a cluster's symptoms, and decide its condition."""
-    found, symptoms = symptoms, list(end_at_removals(traffic, symptoms))
+def assess(traffic: PeerTraffic, observations: list[Observation]) -> Assessment:
+    """Explain a cluster's observations, and decide its condition."""
+    found, observations = observations, list(end_at_removals(traffic, observations))
     gone = {each.member for each in found if each.sign in LEAVING and each.period.end_s >= traffic.period.end_s}
-    troubles = [
-        replace(each, has_left=each.member in gone and each.symptom.sign is not Sign.REMOVED_ERROR)
-        for each in explain_symptoms(traffic, symptoms)
+    explanations = [
+        replace(each, has_left=each.member in gone and each.observation.sign is not Sign.REMOVED_ERROR)
+        for each in explain_observations(traffic, observations)
     ]
-    former = {each.former_name for each in symptoms}
-    absent = {each.member for each in symptoms if each.sign is Sign.ABSENT}
+    former = {each.former_name for each in observations}
+    absent = {each.member for each in observations if each.sign is Sign.ABSENT}
     members = sort_numerically(set(map(traffic.shorten, {*traffic.members, *absent} - former)))
 
-    # On one member, a firewall that rejects it looks like dead peers, unless the capture also shows their end.
-    certain = [each for each in troubles if not (traffic.capture_point and _may_only_refuse(each))]
-    leaderless = [each for each in symptoms if Cause.NO_LEADER in each.sign.causes]
-    losses = filter(None, (_find_lost_quorum(traffic, each, certain, len(members)) for each in leaderless))
-    lost_quorum = max(losses, key=lambda each: each.period.length_s, default=None)
+    size = max(len({*members, *traffic.absent}), 0 if traffic.shows_all_links else _USUAL_SIZE)
+    lasting = [each for each in observations if each.sign in SILENCES and each.period.end_s >= traffic.period.end_s]
+    leader = None if traffic.last_leader in {*gone, *(each.member for each in lasting)} else traffic.last_leader
+    lost_quorum = max(
+        _list_lost_quorums(traffic, observations, size), key=lambda each: each.period.length_s, default=None
+    )
     incidents = traffic.run.incidents
     if incidents is None:
-        incidents = find_incidents(traffic, troubles, has_lost_quorum=lost_quorum is not None)
+        incidents = find_incidents(traffic, explanations, has_lost_quorum=lost_quorum is not None)
     split = (each for each in incidents if each.measure_ms(PhaseKind.NO_QUORUM) >= 1000 * traffic.stall_s)
-    if lost_quorum is None and troubles and (incident := next(split, None)):
+    if lost_quorum is None and explanations and _shows_quorum(traffic) and (incident := next(split, None)):
         lost_quorum = LostQuorum(Interval(incident.start_s, incident.end_s), None)
     return Assessment(
         traffic=traffic,
         members=members,
-        symptoms=found,
-        troubles=troubles,
-        notes=list(_select_notes(traffic, symptoms, troubles)),
+        observations=found,
+        leader=leader,
+        explanations=explanations,
+        notes=list(_select_notes(traffic, observations, explanations)),
         lost_quorum=lost_quorum,
-        may_lack_quorum=any(_find_lost_quorum(traffic, each, troubles, len(members)) for each in leaderless),
+        minority=max(_list_minorities(traffic, observations, size), key=lambda each: each.length_s, default=None),
         incidents=list(incidents),
-        repeats=find_repeats(traffic, troubles, incidents),
-        doubt=_find_doubt(traffic, members),
+        repeats=find_repeats(traffic, explanations, incidents),
+        doubt=_find_doubt(traffic, members, leader),
     )
 
 
-def _may_only_refuse(trouble: Trouble) -> bool:
-    return trouble.cause is Cause.DEAD and Cause.REFUSED in trouble.causes and not trouble.injections
-
-
-def _select_notes(traffic: PeerTraffic, symptoms: list[Symptom], troubles: list[Trouble]) -> Iterator[Symptom]:
-    """Yield the symptoms without a cause. Of the waits, only those remain that are part of no trouble."""
-    for note in (each for each in symptoms if not each.sign.causes and each.sign not in LEAVING):
+def _select_notes(
+    traffic: PeerTraffic, observations: list[Observation], explanations: list[Explanation]
+) -> Iterator[Observation]:
+    """Yield the observations without a cause. Of the waits, only those remain that are part of no problem."""
+    for note in (each for each in observations if each.sign not in CAUSES and each.sign not in LEAVING):
         if note.waits is None:
             yield note
             continue
         is_reported = np.zeros(len(note.waits), bool)
         for number, member in enumerate(traffic.members):
-            periods = to_delays(each.period.widen(KEEPALIVE_S) for each in troubles if member in each.members)
+            periods = to_delays(each.period.widen(KEEPALIVE_S) for each in explanations if member in each.members)
             is_involved = (member == note.member) | ((note.waits.peer == number) & ~note.waits.is_own)
             is_reported |= is_involved & periods.covers(note.waits)
         if stray := note.waits[~is_reported].drop_repeats():
             yield replace(note, evidence=stray.cite(), delay_s=float(stray.delay_s.max()), waits=stray)
 
 
-def _find_lost_quorum(
-    traffic: PeerTraffic, leaderless: Symptom, troubles: list[Trouble], size: int
-) -> LostQuorum | None:
-    """Return a period without a leader as a lost quorum. None if it was a failover, or one member's trouble."""
-    gap = leaderless.period
-    during = [each for each in troubles if each.period.overlap_s(gap) >= min(gap.length_s / 2, KEEPALIVE_S)]
-    silent = {traffic.shorten(member) for each in during if each.silences for member in each.members}
-    left = size - len(silent)
-    is_lasting = gap.length_s >= RETRY_S or gap == traffic.period
-
-    if traffic.capture_point is None:
-        is_general = any(len(each.members) == size for each in during)
-        is_lost = left <= size // 2 or is_general or (is_lasting and bool(during))
-    else:  # the members that are out of sight may have a leader, if they are a majority
-        halted = {each.member for each in during if each.cause in (Cause.DEAD, Cause.PAUSED)}
-        without_leader = set(map(traffic.shorten, halted | leaderless.ends if is_lasting else halted))
-        is_lost = size - len(without_leader) <= size // 2
-    return LostQuorum(gap, max(left, 0)) if is_lost else None
+def _shows_quorum(traffic: PeerTraffic) -> bool:
+    """Whether the recording has every link, and either its Raft messages or the log of a run."""
+    is_decoded = bool(traffic.replications or traffic.select_campaigns())
+    return traffic.shows_all_links and (is_decoded or bool(traffic.run.log.events))
 
 
-def _find_doubt(traffic: PeerTraffic, members: list[str]) -> str:
+def _select_interruptions(observations: list[Observation], gap: Interval) -> list[Observation]:
+    """Return the observations during a gap that keep members from talking, whichever of their causes is true."""
+    least_s = min(gap.length_s / 2, KEEPALIVE_S)
+    during = (each for each in observations if each.sign in CAUSES and each.period.overlap_s(gap) >= least_s)
+    return [
+        each for each in during if all(cause.traits.silences for cause in CAUSES[each.sign]) and not 0 < each.loss < 1
+    ]
+
+
+def _list_lost_quorums(traffic: PeerTraffic, observations: list[Observation], size: int) -> Iterator[LostQuorum]:
+    """Yield the periods in which exits or decoded messages show that no majority had a leader."""
+    halts = (*EXITS, *SILENCES) if _shows_quorum(traffic) else EXITS
+    for leaderless in (each for each in observations if each.sign in (Sign.NO_LEADER, Sign.NO_LEADER_HERE)):
+        gap = leaderless.period
+        during = _select_interruptions(observations, gap)
+        halted = {traffic.shorten(each.member) for each in during if each.sign in halts or each.is_logged}
+        without_leader = set(halted)
+        is_lasting = gap.length_s >= RETRY_S or gap == traffic.period  # otherwise it may have been a failover
+        is_decoded = traffic.capture_point and (traffic.replications or traffic.select_campaigns(gap))
+        if is_lasting and (is_decoded or _shows_quorum(traffic)):
+            without_leader.update(map(traffic.shorten, leaderless.ends))
+        if size - len(without_leader) <= size // 2:
+            yield LostQuorum(gap, max(size - len(halted), 0))
+
+    # The capture may end with the exits.
+    last = [each for each in observations if each.sign in EXITS and each.period.end_s >= traffic.period.end_s]
+    if last and (left := size - len({each.member for each in last})) <= size // 2:
+        yield LostQuorum(max(each.period for each in last), left)
+
+
+def _list_minorities(traffic: PeerTraffic, observations: list[Observation], size: int) -> Iterator[Interval]:
+    """Yield the periods without a leader in which the capturing member ran, and had lost half of the members."""
+    here = traffic.capture_point
+    for gap in traffic.list_vacancies(traffic.silence_s) if here else ():
+        cuts = _select_interruptions(observations, gap)
+        lost = {traffic.shorten(end) for each in cuts for end in each.ends if end != here}
+        if size - len(lost) <= size // 2 and not any(each.member == here and each.sign in SILENCES for each in cuts):
+            yield gap
+
+
+def _find_doubt(traffic: PeerTraffic, members: list[str], leader: str | None) -> str:
     is_capture = Sight.TCPDUMP in traffic.sight
     if Sight.BOTH_DIRECTIONS not in traffic.sight:
         return "the capture has only one direction"
@@ -147,7 +176,7 @@ def _find_doubt(traffic: PeerTraffic, members: list[str]) -> str:
             "members dial from other addresses than those on which they listen, so their traffic cannot be paired. "
             "Give each member both addresses, as in --node NAME=ADDRESS,ADDRESS"
         )
-    if not any(each.replies.during(traffic.ending) for each in traffic.rhythms) or not traffic.last_leader:
+    if not any(each.replies.during(traffic.ending) for each in traffic.rhythms) or not leader:
         return "no heartbeat or append is recognized at the end, so there is no evidence of a leader"
     if is_capture and traffic.period.length_s < 2 * STALL_S:
         return f"the capture lasts only {traffic.period.length_s:.1f} s"
@@ -156,4 +185,17 @@ def _find_doubt(traffic: PeerTraffic, members: list[str]) -> str:
             f"only {enumerated(members)} are seen. A host that has been off for a while gets no packets: name all "
             "members with --node, and capture ICMP too"
         )
-    return "" if traffic.links else "the packets are missing, so failing connections cannot be seen"
+    if not traffic.links:
+        return "the packets are missing, so failing connections cannot be seen"
+
+    # etcd's heartbeats wait for its disk. Those of other systems go on while the leader can write nothing.
+    if traffic.is_etcd or traffic.run.incidents is not None:
+        return ""
+    led = Interval(min(each.requests.period.start_s for each in traffic.rhythms), traffic.period.end_s)
+    pauses_s = [gap.length_s for gap in traffic.commits.find_gaps(led, min(traffic.silence_s, led.length_s * 0.9))]
+    if pauses_s:
+        return (
+            f"no entry was committed for {max(pauses_s):.1f} s. The cluster may have been idle, or its leader may have "
+            "stalled: write to it throughout the capture"
+        )
+    return ""

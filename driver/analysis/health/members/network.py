@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Set
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import TypeVar
 
@@ -12,9 +12,9 @@ from raftmon.driver.analysis.health.columns.headers import HeaderReader, TcpEndp
 from raftmon.driver.analysis.health.columns.payloads import Content
 from raftmon.driver.analysis.health.columns.series import Column, Interval, Series
 from raftmon.driver.analysis.health.columns.tcp import Segments, drop_translated_copies, sort_into_flows, trace_segments
-from raftmon.driver.analysis.health.members.connections import list_connections
+from raftmon.driver.analysis.health.members.connections import PeerConnection, list_connections
 from raftmon.driver.analysis.health.members.names import KnownNames
-from raftmon.driver.analysis.health.members.roster import Link, Roster, identify_members
+from raftmon.driver.analysis.health.members.roster import ETCD_PEER_PORT, Link, Roster, identify_members
 from raftmon.monitor.packets.link_layer import CapturedPacket
 
 _Rows = TypeVar("_Rows", bound=Series)
@@ -28,11 +28,21 @@ class PeerNetwork:
     links: dict[Link, Segments] = field(default_factory=dict)  # each with its reverse
     undelivered: dict[Link, Series] = field(default_factory=dict)  # ICMP errors that say there is no route
     listeners: dict[str, TcpEndpoint] = field(default_factory=dict)  # where each member is dialled
+    connections: Sequence[PeerConnection] = ()
 
     @property
     def ports(self) -> list[int]:
         """The peer ports."""
         return sorted({endpoint.port for endpoint in self.listeners.values()})
+
+    def find_endpoint(self, member: str, packet: int) -> TcpEndpoint:
+        """Return where a member listens on the network of a packet. If it is never dialled, its name is its address."""
+        cited = {flow // 2 for sent in self.links.values() for flow in sent.flow[sent.packet == packet].tolist()}
+        hosts = {end.host for each in self.connections if each.client_flow // 2 in cited for end in each[:2]}
+        for server in sorted({each.server for each in self.connections if each.server.host in hosts}):
+            if server.port in self.ports and self.roster.find_name(str(server), listens=True) == member:
+                return server
+        return self.listeners.get(member, TcpEndpoint(member, ETCD_PEER_PORT))
 
     def select(self, members: Set[str], period: Interval) -> PeerNetwork:
         """Return the part of one cluster in a period, without copying segments."""
@@ -41,6 +51,7 @@ class PeerNetwork:
             {link: sent.during(period) for link, sent in self.links.items() if link[0] in members},
             {link: errors for link, errors in self.undelivered.items() if link[0] in members},
             {member: endpoint for member, endpoint in self.listeners.items() if member in members},
+            self.connections,
         )
 
 
@@ -74,7 +85,7 @@ def read_network(
     segments = trace_segments(headers, flow)
     del headers  # frees the columns that the segments do not share
     links = _sort_by_link(segments, link_of_flow[flow], numbers)
-    return PeerNetwork(roster, links, undelivered, listeners)
+    return PeerNetwork(roster, links, undelivered, listeners, connections)
 
 
 def _sort_by_link(series: _Rows, link_of_row: Column, numbers: Mapping[Link, int]) -> dict[Link, _Rows]:

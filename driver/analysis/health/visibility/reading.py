@@ -11,7 +11,7 @@ from raftmon.driver.analysis.account.reading import recall_raft
 from raftmon.driver.analysis.health.columns.headers import HeaderReader
 from raftmon.driver.analysis.health.columns.replication import Replication, read_replications
 from raftmon.driver.analysis.health.columns.series import Interval
-from raftmon.driver.analysis.health.members.names import KnownNames
+from raftmon.driver.analysis.health.members.names import KnownNames, strip_port
 from raftmon.driver.analysis.health.members.network import PeerNetwork, read_network, split_into_clusters
 from raftmon.driver.analysis.health.members.roster import ETCD_PEER_PORT, UNKNOWN_PEER
 from raftmon.driver.analysis.health.visibility.run import read_run
@@ -54,7 +54,9 @@ def read_clusters(recording: Recording) -> list[PeerTraffic]:
     if not recording.has_folder:
         namesakes = [(member, names.shorten(member)) for member in everyone]
         clusters = split_into_clusters([*pairs, *namesakes, network.roster.unpaired]) or clusters
+        hosts = {end.host for each in network.connections for end in each[:2]} - network.roster.shared_hosts
         seen = set(map(names.shorten, everyone))
+        seen |= {name for address, name in recording.names.items() if hosts & {address, strip_port(address)}}
         absent = {name: address for address, name in recording.names.items() if name not in seen}
 
     return [

@@ -27,7 +27,7 @@ from raftmon.driver.analysis.health.columns.series import (
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.network import PeerNetwork
 from raftmon.driver.analysis.health.members.roster import Link
-from raftmon.driver.analysis.health.visibility.timing import MOMENT_S
+from raftmon.driver.analysis.health.visibility.timing import MOMENT_S, STALL_S
 from raftmon.monitor.packets.view import SYN
 
 EARLIEST_REPLY = 0.9
@@ -62,6 +62,7 @@ class Rhythm:
     replies: Series
     possible_entries: Series  # under TLS, also those that are hardly larger than empty appends
     replication: Replication | None = None  # if the messages are decoded
+    sequel: Series | None = None  # if they are not: what the leader sent after its last request, in another role
 
 
 class RaftStream(NamedTuple):
@@ -82,7 +83,9 @@ class _Talk(Series):
 def read_rhythm(replication: Replication) -> Rhythm:
     """Return the rhythm of decoded messages."""
     requests = replication.requests
-    beats = Series(requests.time_s, requests.packet)[requests.is_heartbeat & ~requests.has_context]
+    announces_commit = np.diff(np.maximum.accumulate(requests.commit), prepend=requests.commit[0]) > 0
+    is_timed = requests.is_heartbeat & ~requests.has_context & ~announces_commit
+    beats = Series(requests.time_s, requests.packet)[is_timed]
     replies = replication.responses or replication.termless_responses
     return Rhythm(
         replication.leader,
@@ -117,8 +120,9 @@ def infer_rhythms(network: PeerNetwork) -> list[Rhythm]:
                 requests=requests,
                 beats=_select_beats(requests),
                 entries=appends[appends.size >= _ENTRY_BYTES],
-                replies=replies.during(Interval(requests.period.start_s, period.end_s)),
+                replies=replies.during(Interval(requests.period.start_s, requests.period.end_s + STALL_S / 2)),
                 possible_entries=appends[appends.size >= _SMALL_ENTRY_BYTES],
+                sequel=talks[leader, follower].during(Interval(requests.period.end_s + MOMENT_S, np.inf)),
             )
             rhythms.append(rhythm)
     return rhythms
@@ -169,9 +173,10 @@ def select_appends(network: PeerNetwork, link: Link) -> Iterator[tuple[Segments,
 
 def _select_talk(network: PeerNetwork, link: Link) -> _Talk:
     parts = [_Talk(np.empty(0), np.empty(0, int), np.empty(0, int), np.empty(0, bool))]
-    for stream in select_streams(network, link):
-        usual = stream[stream.time_s < stream.closed_s - MOMENT_S] or stream  # its last packets are the smallest
-        is_append = np.full(len(stream), usual.size.min() in _SMALLEST_APPEND_BYTES)
+    for whole in select_streams(network, link):
+        smallest = (whole[whole.time_s < whole.closed_s - MOMENT_S] or whole).size.min()
+        stream = whole[whole.size >= smallest]  # without the tiny packets that end it
+        is_append = np.full(len(stream), smallest in _SMALLEST_APPEND_BYTES)
         talk = _Talk(stream.time_s, stream.packet, stream.size, is_append)
         parts.append(talk[~_is_keepalive(talk)])
 

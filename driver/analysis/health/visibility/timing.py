@@ -7,7 +7,7 @@ STALL_S = 1.0
 KEEPALIVE_S = 2.5
 """A running etcd writes to each peer more often than this: every 1.67 s, even while Raft is blocked."""
 RETRY_S = 6.0
-"""etcd replaces a silent connection after 5 s, so the signs of a lasting trouble recur within this time."""
+"""etcd replaces a silent connection after 5 s, so the signs of a lasting problem recur within this time."""
 START_S = 10.0
 """The time that a member may take to start or to restart."""
 CATCH_UP_S = 5.0

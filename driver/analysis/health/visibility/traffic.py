@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sqlite3
 from collections.abc import Set
 from dataclasses import dataclass
@@ -39,6 +40,7 @@ _STALL_BEATS = 2.5  # a silence of so many intervals lacks two heartbeats
 _MIN_ACKS = 10  # so many acknowledgements show that data arrives which the capture lacks
 _BULK_BYTES = 20_000  # more than a handshake and a posted message
 _BULK_SEGMENT_BYTES = 500
+_PEER_HOST = re.compile(rb'"peerURLs":\["https?://([\d.]{7,15}):')
 
 
 class Sight(Flag):
@@ -96,6 +98,11 @@ class PeerTraffic:
         return sorted({member for pair in pairs for member in pair} - {UNKNOWN_PEER, *self.network.roster.strangers})
 
     @cached_property
+    def size(self) -> int:
+        """The number of members, with those that the user named and that have no packet."""
+        return len(set(map(self.shorten, self.members)) | set(self.absent))
+
+    @cached_property
     def sight(self) -> Sight:
         """What the recording shows."""
         facts = {
@@ -137,6 +144,11 @@ class PeerTraffic:
     def is_dialled(self, link: Link) -> bool:
         """Whether a link's source has a connection to the peer port of its target."""
         return bool(np.isin(self.links[link].port, self.network.ports).any())
+
+    @property
+    def shows_all_links(self) -> bool:
+        """Whether no link is out of sight. A capture with two members may be that of either."""
+        return self.capture_point is None and (self.is_from_monitor or len(self.members) > 2)
 
     def shows_link(self, one: str, other: str) -> bool:
         """Whether the packets between two members pass the capture point."""
@@ -195,13 +207,13 @@ class PeerTraffic:
 
     @cached_property
     def heartbeat_s(self) -> float | None:
-        """The longest heartbeat interval of a leader, or None if none keeps a regular interval."""
-        intervals_s = (measure_interval_s(each.beats) for each in self.rhythms if each.replies)
-        return max(filter(None, intervals_s), default=None)
+        """The heartbeat interval of the link with the most heartbeats, or None if no leader keeps a regular one."""
+        answered = sorted((each for each in self.rhythms if each.replies), key=lambda each: -len(each.beats))
+        return next(filter(None, (measure_interval_s(each.beats) for each in answered)), None)
 
     @cached_property
     def stall_s(self) -> float:
-        """The shortest silence that is a trouble at this cluster's heartbeat interval."""
+        """The shortest silence that is a problem at this cluster's heartbeat interval."""
         return max(STALL_S, _STALL_BEATS * self.beat_s)
 
     @property
@@ -240,7 +252,8 @@ class PeerTraffic:
         signs = merge_series(map(self.select_signs_of_leading, self.rhythms))
         if self.is_etcd and self.members:
             return signs.find_gaps(self.period, least_s)
-        if signs and self.heartbeat_s:  # its Raft group may be created later
+        has_heartbeats = any(each.requests.is_heartbeat.any() for each in self.replications)
+        if signs and has_heartbeats:  # its Raft group may be created later
             return signs.find_gaps(Interval(signs.period.start_s, self.period.end_s), least_s)
         return []
 
@@ -300,13 +313,15 @@ class PeerTraffic:
     @cached_property
     def member_changes(self) -> dict[tuple[str, str], float]:
         """When each (change, member) was first sent. The changes are ``add_node``, ``add_learner``, ``remove_node``."""
-        names = read_member_names(self.database)
+        names = dict(read_member_names(self.database))
         query = """
-            SELECT e.detail, e.key, MIN(m.time_ns) FROM entries e CROSS JOIN messages m ON m.id = e.message
+            SELECT e.detail, e.key, MIN(m.time_ns), e.value FROM entries e CROSS JOIN messages m ON m.id = e.message
             WHERE e.operation = 'conf_change' AND m.kind = 'MsgApp' GROUP BY 1, 2 ORDER BY 3
         """
         changes = {("add_learner", names.get(ident, ident)): at_s for ident, at_s in self.listed_learners.items()}
-        for change, ident, time_ns in self.database.execute(query):
+        for change, ident, time_ns, value in self.database.execute(query):
+            if host := _PEER_HOST.search(value or b""):  # a member that never starts is known only by its address
+                names.setdefault(ident, self.network.roster.name_host(host[1].decode()))
             changes[change, names.get(ident, ident)] = self.to_seconds(time_ns)
         return changes
 
@@ -348,9 +363,9 @@ class PeerTraffic:
         return min(map(self.to_seconds, written_ns), default=None)
 
     def find_next_message_s(self, member: str, after_s: float) -> float:
-        """Return when a member next sent a Raft message, or else when the recording ends."""
-        query = "SELECT time_ns FROM messages WHERE time_ns > ? AND +source = ? ORDER BY time_ns LIMIT 1"
-        row = self.database.execute(query, (self.zero_ns + round(after_s * 1e9), member)).fetchone()
+        """Return when a member next sent a message of the examined group, or else when the recording ends."""
+        query = "SELECT time_ns FROM messages WHERE time_ns > ? AND +source = ? AND +grp = ? ORDER BY time_ns LIMIT 1"
+        row = self.database.execute(query, (self.zero_ns + round(after_s * 1e9), member, self.groups[0])).fetchone()
         return self.period.end_s if row is None else self.to_seconds(row[0])
 
     def to_series(self, messages: list[sqlite3.Row]) -> Series:

@@ -8,19 +8,21 @@ from dataclasses import replace
 import numpy as np
 
 from raftmon.driver.analysis.health.explanation.condition import Assessment
+from raftmon.driver.analysis.health.observations.detectors import list_examined
 from raftmon.driver.analysis.health.record import ClusterHealth, Diagnosis, InferredLeadership
 from raftmon.driver.analysis.health.visibility.timing import RETRY_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
 from raftmon.driver.analysis.health.words.facts import write_facts
 from raftmon.driver.analysis.health.words.fields import collect_fields, format_period, format_time_of_day
-from raftmon.driver.analysis.health.words.findings import describe_symptom, write_finding, write_remarks
+from raftmon.driver.analysis.health.words.findings import write_finding, write_remarks
 from raftmon.driver.analysis.health.words.headline import write_headline
 from raftmon.driver.quantities import counted, enumerate_nodes, enumerated
 from raftmon.driver.storage.incidents import Incident
+from raftmon.setup.util.grouping import group_pairs
 
 _WORST_FIRST = (ClusterHealth.NO_QUORUM, ClusterHealth.DEGRADED, ClusterHealth.UNKNOWN, ClusterHealth.HEALTHY)
 _ONLY_IN_MESSAGES = "alarms, lag, clocks, elections, snapshots, learners, transfers, and why a peer is rejected"
-_MOST_OUTSIDERS = 5
+_MAX_OUTSIDERS = 5
 
 
 def write_diagnosis(clusters: list[Assessment]) -> Diagnosis:
@@ -28,11 +30,12 @@ def write_diagnosis(clusters: list[Assessment]) -> Diagnosis:
     clusters = sorted(clusters, key=lambda each: _WORST_FIRST.index(each.condition))
     worst, *others = clusters
     traffic = worst.traffic
+    leader = worst.leader and traffic.shorten(worst.leader)
 
     findings = [
-        write_finding(each.traffic, trouble, repeats_fault=trouble in each.repeats)
+        write_finding(each.traffic, explanation, repeats_fault=explanation in each.repeats)
         for each in clusters
-        for trouble in each.troubles
+        for explanation in each.explanations
     ]
 
     headline = write_headline(worst)
@@ -52,7 +55,8 @@ def write_diagnosis(clusters: list[Assessment]) -> Diagnosis:
         notes=list(dict.fromkeys(notes)),
         members=[member for each in clusters for member in each.members],
         facts=[facts for each in clusters if not traffic.recording.has_folder for facts in write_facts(each)],
-        leader=traffic.last_leader and traffic.shorten(traffic.last_leader),
+        leader=leader if traffic.replications else None,
+        probable_leader=leader,
         heartbeat_s=traffic.heartbeat_s and float(f"{traffic.heartbeat_s:.2g}"),
         clusters=[each.members for each in clusters],
         leaderships=[leadership for each in clusters for leadership in _list_leaderships(each.traffic)],
@@ -61,7 +65,7 @@ def write_diagnosis(clusters: list[Assessment]) -> Diagnosis:
 
 def _add_remarks(assessment: Assessment) -> Iterator[Incident]:
     for incident in assessment.incidents:
-        own = [each for each in assessment.troubles if assessment.repeats.get(each) is incident]
+        own = [each for each in assessment.explanations if assessment.repeats.get(each) is incident]
         yield replace(incident, remarks=write_remarks(assessment.traffic, own))
 
 
@@ -79,14 +83,14 @@ def _list_leaderships(traffic: PeerTraffic) -> Iterator[InferredLeadership]:
 def _list_notes(assessment: Assessment) -> Iterator[str]:
     traffic = assessment.traffic
     roster = traffic.network.roster
-    for symptom in {(each.sign, each.member, each.link): each for each in assessment.notes}.values():
-        yield describe_symptom(symptom, collect_fields(traffic, symptom, symptom.member))
+    for observation in {(each.sign, each.member, each.link): each for each in assessment.notes}.values():
+        yield f"{observation.sign.value.format_map(collect_fields(traffic, observation, observation.member))}."
     for alias in roster.aliases:
         yield f"{alias} counts as a second address of {roster.name_host(alias)}: one only dials, and one only listens."
     if roster.outsiders:
         hosts = sorted(roster.outsiders)
-        if len(hosts) > _MOST_OUTSIDERS:
-            hosts[_MOST_OUTSIDERS:] = ["others"]
+        if len(hosts) > _MAX_OUTSIDERS:
+            hosts[_MAX_OUTSIDERS:] = ["others"]
         connections = counted(sum(roster.outsiders.values()), "connection")
         yield f"not examined: {connections} to a peer port from {enumerated(hosts)}, as of a sidecar or a health check."
 
@@ -98,17 +102,20 @@ def _describe_examined(clusters: list[Assessment]) -> str:
     parts = [f"examined: {first.period.length_s:.1f} s of {enumerate_nodes(members) or 'traffic'}"]
     if time_of_day := format_time_of_day(first, first.period):
         parts.append(time_of_day)
-    if packets := sum(len(sent) for each in traffics for sent in each.links.values()):
-        parts.append(f"{counted(packets, 'packet')} for failed connections, loss, delay and pauses")
-    replications = [replication for each in traffics for replication in each.replications]
-    if messages := sum(len(each.requests) + len(each.responses) for each in replications):
-        parts.append(f"{counted(messages, 'Raft message')} for slow disks, lag, elections and snapshots")
+    packets = sum(len(sent) for each in traffics for sent in each.links.values())
+    messages = sum(len(each.requests) + len(each.responses) for one in traffics for each in one.replications)
+    parts += [counted(count, unit) for count, unit in ((packets, "packet"), (messages, "Raft message")) if count]
+
+    topics = {each.shorten(member): list(list_examined(each, member)) for each in traffics for member in each.members}
+    common = [topic for topic in next(iter(topics.values()), ()) if all(topic in own for own in topics.values())]
+    parts += [f"all for {enumerated(common)}"] if common else []
+    further = group_pairs((tuple(each for each in own if each not in common), name) for name, own in topics.items())
+    parts += [f"{enumerate_nodes(names)} for {enumerated(list(own))}" for own, names in further.items() if own]
     return "; ".join(parts)
 
 
-def _list_unseen(traffic: PeerTraffic) -> Iterator[str]:
+def _list_unseen_of_raft(traffic: PeerTraffic) -> Iterator[str]:
     sight = traffic.sight
-    roster = traffic.network.roster
     if Sight.TLS in sight:
         yield f"{_ONLY_IN_MESSAGES}, because TLS hides the Raft messages"
     elif Sight.MESSAGES not in sight:
@@ -119,7 +126,13 @@ def _list_unseen(traffic: PeerTraffic) -> Iterator[str]:
         has_entries = any(row["entries"] and not row["target"] for row in traffic.select_messages("MsgApp"))
         why = "the appends name no receiver" if has_entries else "no entry was replicated"
         yield f"slow disks, narrow links and the MTU, because {why}"
+    if traffic.replications and not traffic.is_etcd and traffic.run.incidents is None:
+        yield "a leader that stalls before it sends an entry, unless it also misses its heartbeats"
 
+
+def _list_unseen(traffic: PeerTraffic) -> Iterator[str]:
+    sight, roster = traffic.sight, traffic.network.roster
+    yield from _list_unseen_of_raft(traffic)
     if not traffic.links:
         yield "the network and the processes, because the packets are missing: give the capture itself"
     elif Sight.BOTH_DIRECTIONS not in sight:

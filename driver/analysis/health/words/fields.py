@@ -5,9 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from raftmon.driver.analysis.health.columns.series import Citation, Interval
-from raftmon.driver.analysis.health.members.roster import ETCD_PEER_PORT
-from raftmon.driver.analysis.health.symptoms.symptom import Symptom
-from raftmon.driver.analysis.health.symptoms.waits import Holdup
+from raftmon.driver.analysis.health.observations.observation import Observation
+from raftmon.driver.analysis.health.observations.waits import Holdup
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.quantities import enumerated
 from raftmon.setup.util.shell_commands import format_command
@@ -21,54 +20,55 @@ _HOLDUPS = {
     Holdup.OTHER: "something that the packets do not show",
 }
 _SHORTEST_MS = 0.1  # a capture's timestamps are no more exact
+_ETHERNET_BYTES = 1500
 _PING_HEADER_BYTES = {4: 28, 6: 48}  # IP and ICMP, by the version of IP
 
 
-def collect_fields(traffic: PeerTraffic, symptom: Symptom, member: str) -> dict[str, object]:
-    """Return the fields of a symptom that ``member`` is named for."""
-    source, target = symptom.link or (member, member)
-    involved = (source, target, *symptom.peers, symptom.witness)
-    evidence = symptom.evidence or Citation(0)
-    host, port = _find_endpoint(traffic, target)
-    is_unusual = symptom.usual_s < symptom.delay_s / 2
+def collect_fields(traffic: PeerTraffic, observation: Observation, member: str) -> dict[str, object]:
+    """Return the fields of an observation that ``member`` is named for."""
+    source, target = observation.link or (member, member)
+    involved = (source, target, *observation.peers, observation.witness)
+    peer = next((traffic.shorten(each) for each in involved if each not in ("", member)), "its peers")
+    evidence = observation.evidence or Citation(0)
+    host, port = traffic.network.find_endpoint(target, evidence.packet)
+    host = traffic.absent.get(target, host)
+    is_unusual = observation.usual_s < observation.delay_s / 2
     return {
         # Members
         "member": traffic.shorten(member),
         "source": traffic.shorten(source),
         "target": traffic.shorten(target),
-        "peer": next((traffic.shorten(each) for each in involved if each not in ("", member)), "its peers"),
-        "peers": enumerated(list(map(traffic.shorten, symptom.peers))),
-        "former": traffic.shorten(symptom.former_name),
+        "peer": peer,
+        "sender": traffic.shorten(source) if observation.link else peer,
+        "receiver": traffic.shorten(target) if observation.link else peer,
+        "peers": enumerated(list(map(traffic.shorten, observation.peers))),
+        "former": traffic.shorten(observation.former_name),
         "here": traffic.shorten(traffic.capture_point or "each member"),
-        "owner": symptom.stated or "some member",
+        "owner": observation.stated or "some member",
         # Evidence and sizes
         "seen": _format_citation(evidence),
         "packet": evidence.packet,
-        "proof": symptom.proof,
-        "stated": symptom.stated,
-        "acted": _ACTED.get(symptom.action),
-        "delay": format_delay(symptom.delay_s),
-        "holdup": symptom.waits and _HOLDUPS[symptom.waits.holdup[symptom.waits.delay_s.argmax()]],
-        "usual": format_delay(symptom.usual_s),
-        "instead": f" instead of {format_delay(symptom.usual_s)}" if is_unusual else "",
-        "loss": f"{symptom.loss:.0%}",
-        "rate": _format_rate(symptom.bytes_per_s),
-        "size": f"{symptom.size_bytes:,} B",
-        "after_size": f" after {symptom.size_bytes:,} B" if symptom.size_bytes else "",
+        "proof": observation.proof,
+        "stated": observation.stated,
+        "acted": _ACTED.get(observation.action),
+        "delay": format_delay(observation.delay_s),
+        "holdup": observation.waits and _HOLDUPS[observation.waits.holdup[observation.waits.delay_s.argmax()]],
+        "usual": format_delay(observation.usual_s),
+        "instead": f" instead of {format_delay(observation.usual_s)}" if is_unusual else "",
+        "loss": f"{observation.loss:.0%}",
+        "rate": _format_rate(observation.bytes_per_s),
+        "size": f"{observation.size_bytes:,} B",
+        "after_size": f" after {observation.size_bytes:,} B" if observation.size_bytes else "",
         "disk_metric": "etcd_disk_wal_fsync_duration_seconds and " if traffic.is_etcd else "",
+        "member_list": "`etcdctl member list`" if traffic.is_etcd else "the list of members",
         # Only these may stand in a command, because a name can come from a packet.
-        "action": symptom.action,
-        "port": symptom.port,
-        "ping_bytes": symptom.size_bytes - _PING_HEADER_BYTES[6 if ":" in host else 4],
+        "action": observation.action,
+        "port": observation.port,
+        "ping_bytes": (observation.size_bytes or _ETHERNET_BYTES) - _PING_HEADER_BYTES[6 if ":" in host else 4],
         "target_host": format_command(host),
         "target_endpoint": _format_endpoint(host, port),
-        "endpoint": _format_endpoint(*_find_endpoint(traffic, member)),
+        "endpoint": _format_endpoint(*traffic.network.find_endpoint(member, evidence.packet)),
     }
-
-
-def _find_endpoint(traffic: PeerTraffic, member: str) -> tuple[str, int]:
-    """Return where a member listens. If it is never dialled, its name has to stand for its address."""
-    return traffic.network.listeners.get(member, (member, ETCD_PEER_PORT))
 
 
 def _format_endpoint(host: str, port: int) -> str:

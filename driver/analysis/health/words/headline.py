@@ -1,42 +1,42 @@
-"""Writes the headline: the condition, who is in trouble, whether that is over, and who leads."""
+"""Writes the headline: the condition, who is with a problem, whether that is over, and who leads."""
 
 from __future__ import annotations
 
 import itertools
 from collections.abc import Iterable
 
-from raftmon.driver.analysis.health.causes import Cause
+from raftmon.driver.analysis.health.causes import Cause, label_causes
 from raftmon.driver.analysis.health.explanation.condition import Assessment, LostQuorum
-from raftmon.driver.analysis.health.explanation.course import TroubleCourse, find_course
-from raftmon.driver.analysis.health.explanation.trouble import Trouble
+from raftmon.driver.analysis.health.explanation.course import Course, find_course
+from raftmon.driver.analysis.health.explanation.explanation import Explanation
 from raftmon.driver.analysis.health.record import NO_PROBLEM, WITHOUT_PACKETS
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
 from raftmon.driver.analysis.health.words.fields import format_delay, format_period
 from raftmon.driver.quantities import enumerate_nodes, enumerated
 from raftmon.setup.util.grouping import group_pairs
 
-_MOST_INJECTIONS = 3
+_MAX_INJECTIONS = 3
 _OVER = "It is over."
 _TLS_HIDES = "TLS hides lag, wrong clocks and most alarms"
 
 
 def write_headline(assessment: Assessment, *, is_brief: bool = False) -> str:
-    """Return the headline for one cluster. Of the troubles that repeat a fault, it names only the fault.
+    """Return the headline for one cluster. Of the problems that repeat a fault, it names only the fault.
 
-    If it ``is_brief``, it leaves out what one expects of a run: that the trouble is over, and that a node leads.
+    If it ``is_brief``, it leaves out what one expects of a run: that the problem is over, and that a node leads.
     """
     traffic, repeats = assessment.traffic, assessment.repeats
-    troubles = [each for each in _drop_effects(assessment.troubles) if each not in repeats]
+    explanations = [each for each in _drop_effects(assessment.explanations) if each not in repeats]
     injected = _name_injections(assessment)
     cause = f", after {injected}" if injected else ""
     if lost := assessment.lost_quorum:
-        named = _list_troubles(traffic, troubles)
+        named = _list_explanations(traffic, explanations)
         state = f"no quorum: {_describe_lost_quorum(assessment, lost)}{named and ': '}{named}{cause}"
-    elif named := _list_troubles(traffic, troubles):
+    elif named := _list_explanations(traffic, explanations):
         state = f"degraded: {named}{cause}"
-    elif assessment.troubles and assessment.is_unharmed:
+    elif assessment.explanations and assessment.is_unharmed:
         return f"{NO_PROBLEM}: the clients were served throughout, although {injected}."
-    elif assessment.troubles:
+    elif assessment.explanations:
         state = f"degraded: {injected}"
     elif assessment.incidents:
         state = f"degraded: clients had outages{cause or ', and there is no finding about a member'}"
@@ -47,14 +47,15 @@ def write_headline(assessment: Assessment, *, is_brief: bool = False) -> str:
         return _describe_health(traffic)
 
     sentences = [f"{state}.", _describe_course(assessment), _describe_leaderless_group(traffic)]
+    if assessment.minority and not assessment.lost_quorum:
+        here, when = traffic.shorten(str(traffic.capture_point)), format_period(traffic, assessment.minority)
+        sentences.append(f"{here} reached no majority {when}.")
     if is_brief and _OVER in sentences:
         sentences.remove(_OVER)
-    if traffic.last_leader and not is_brief:
+    if assessment.leader and not is_brief:
         sentences.append(f"At the end, {_describe_leader(traffic)}.")
-    if not traffic.last_leader and not assessment.lost_quorum:
+    if not assessment.leader and not assessment.lost_quorum:
         sentences.append(_describe_missing_leader(traffic))
-    if assessment.may_lack_quorum and not assessment.lost_quorum:
-        sentences.append("If those that refuse are dead, there is no quorum.")
     if not traffic.links:
         sentences.append(f"This may name the wrong member, because {WITHOUT_PACKETS}.")
     if traffic.is_encrypted and not assessment.lost_quorum and not is_brief:
@@ -62,14 +63,14 @@ def write_headline(assessment: Assessment, *, is_brief: bool = False) -> str:
     return " ".join(filter(None, sentences))
 
 
-def _drop_effects(troubles: list[Trouble]) -> list[Trouble]:
+def _drop_effects(explanations: list[Explanation]) -> list[Explanation]:
     """Leave out the elections and the lack of a leader that have a cause at that time. Their members are healthy."""
-    roots = [each for each in troubles if each.cause.traits.is_root and each.cause.traits.explains]
+    roots = [each for each in explanations if each.cause.traits.is_root and each.cause.traits.explains]
     return [
-        trouble
-        for trouble in troubles
-        if trouble.cause not in (Cause.ELECTIONS, Cause.NO_LEADER)
-        or all(root.period.overlap_s(trouble.period) < trouble.period.length_s / 3 for root in roots)
+        explanation
+        for explanation in explanations
+        if explanation.cause not in (Cause.ELECTIONS, Cause.NO_LEADER)
+        or all(root.period.overlap_s(explanation.period) < explanation.period.length_s / 3 for root in roots)
     ]
 
 
@@ -78,11 +79,11 @@ def _name_members(traffic: PeerTraffic, members: Iterable[str]) -> str:
 
 
 def _join_first(parts: list[str]) -> str:
-    return enumerated(parts if len(parts) <= _MOST_INJECTIONS else [*parts[:_MOST_INJECTIONS], "more"])
+    return enumerated(parts if len(parts) <= _MAX_INJECTIONS else [*parts[:_MAX_INJECTIONS], "more"])
 
 
 def _name_injections(assessment: Assessment) -> str:
-    injections = [each for trouble in assessment.troubles for each in trouble.injections]
+    injections = [each for explanation in assessment.explanations for each in explanation.injections]
     causes = {name for each in assessment.incidents for name in each.causes}
     injections += [each for each in assessment.traffic.run.injections if each.name in causes]
     if lost := assessment.lost_quorum:  # the line is only about that period
@@ -92,8 +93,8 @@ def _name_injections(assessment: Assessment) -> str:
     return f"raftmon injected {_join_first(names)}" if names else ""
 
 
-def _list_troubles(traffic: PeerTraffic, troubles: list[Trouble]) -> str:
-    by_label = group_pairs((_choose_label(traffic, trouble), trouble) for trouble in troubles)
+def _list_explanations(traffic: PeerTraffic, explanations: list[Explanation]) -> str:
+    by_label = group_pairs((_choose_label(traffic, explanation), explanation) for explanation in explanations)
 
     parts = []
     for label, alike in by_label.items():
@@ -105,33 +106,37 @@ def _list_troubles(traffic: PeerTraffic, troubles: list[Trouble]) -> str:
     return enumerated(parts)
 
 
-def _choose_label(traffic: PeerTraffic, trouble: Trouble) -> str:
-    if trouble.episodes > 1:
+def _choose_label(traffic: PeerTraffic, explanation: Explanation) -> str:
+    if explanation.episodes > 1:
         return "keeps restarting"
-    labels = [cause.traits.label for cause in trouble.causes]
-    if trouble.cause is Cause.DEAD and not trouble.has_left and find_course(traffic, trouble) is TroubleCourse.OVER:
-        labels[0] = "restarted"
-    return labels[0] if trouble.injections else " or ".join(labels)  # what raftmon did needs no guess
+    causes = explanation.causes[:1] if explanation.injections else explanation.causes  # what raftmon did needs no guess
+    is_back = (
+        explanation.cause is Cause.DEAD
+        and not explanation.has_left
+        and find_course(traffic, explanation) is Course.OVER
+    )
+    return label_causes(causes).replace("dead", "restarted" if is_back else "dead")
 
 
 def _describe_course(assessment: Assessment) -> str:
-    traffic, troubles = assessment.traffic, _drop_effects(assessment.troubles)
-    courses = {trouble: find_course(traffic, trouble) for trouble in troubles}
-    ongoing = [trouble for trouble in troubles if courses[trouble] is TroubleCourse.ONGOING]
-    if len(ongoing) == len(troubles):
+    traffic, explanations = assessment.traffic, _drop_effects(assessment.explanations)
+    courses = {explanation: find_course(traffic, explanation) for explanation in explanations}
+    ongoing = [explanation for explanation in explanations if courses[explanation] is Course.ONGOING]
+    if len(ongoing) == len(explanations):
         return "It lasts to the end."
     if ongoing:
         places = {place for each in ongoing for place in each.list_places(traffic)}
         return f"It lasts to the end for {enumerate_nodes(places)}."
-    own = [(each.member, each.cause) for each in troubles if not each.injections]
-    if TroubleCourse.UNCERTAIN in courses.values() or len(set(own)) < len(own):
+    own = [(each.member, each.cause) for each in explanations if not each.injections]
+    if Course.UNCERTAIN in courses.values() or len(set(own)) < len(own):
         return "It may not be over."
     return "" if any(each.at_least for each in assessment.incidents) else _OVER
 
 
 def _describe_leader(traffic: PeerTraffic) -> str:
     group = "" if len(traffic.groups) == 1 else f" the {traffic.group_name}"
-    return f"{traffic.shorten(str(traffic.last_leader))} leads{group}"
+    verb = "leads" if traffic.replications else "seems to lead"  # a rhythm only suggests it
+    return f"{traffic.shorten(str(traffic.last_leader))} {verb}{group}"
 
 
 def _describe_leaderless_group(traffic: PeerTraffic) -> str:

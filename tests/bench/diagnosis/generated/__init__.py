@@ -1,1 +1,1 @@
-"""Generated runs of etcd, tcpdump's captures of them, and a judge of what ``explain`` says. See README.md."""
+"""Generated runs, tcpdump's captures of them, and a judge of what ``explain`` says. See README.md."""

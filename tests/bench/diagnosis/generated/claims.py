@@ -65,15 +65,15 @@ def read_span(truth: Truth, answer: Answer, row: dict[str, Any]) -> Span:
 
 
 def read_silences(truth: Truth, answer: Answer, fact: dict[str, Any], here: str) -> Iterator[Claim]:
-    """Yield the times in which a member is said to be silent, as findings without a cause."""
-    for match in re.finditer(r"[Ss]ilent from (-?[\d.]+) s to (?:([\d.]+) s|the end)", fact["text"]):
+    """Yield the times in which a member is said to be silent, as findings. Closed connections state an exit."""
+    for match in re.finditer(r"[Ss]ilent from (-?[\d.]+) s to (?:([\d.]+) s|the end)(: it closed its)?", fact["text"]):
         span = read_span(truth, answer, {"start_s": float(match[1]), "end_s": float(match[2] or match[1])})
         yield Claim(
             members=(fact["member"],),
             peers=() if fact["member"] == here else (here,),
             direction=None,
-            causes=("missing",),
-            span=span if match[2] else Span(span.start_s, truth.captures[here].end_s),
+            causes=("dead",) if match[3] else ("missing",),
+            span=span if match[2] else Span(span.start_s, max(span.start_s, truth.captures[here].end_s)),
             is_ongoing=not match[2],
             stall_s=0,
             text=fact["text"],
@@ -81,16 +81,15 @@ def read_silences(truth: Truth, answer: Answer, fact: dict[str, Any], here: str)
 
 
 def read_claims(truth: Truth, answer: Answer) -> Iterator[Claim]:
-    """Yield the findings. Where ``peers`` is not a field, as up to raftmon 1.4, the symptom's sentence has them."""
+    """Yield the findings."""
     for row in answer["findings"]:
         members = tuple(row["members"] or [row["member"]])
-        peers = row.get("peers", (*find_names(row["symptom"]), *(row["link"] or ())))
         causes = (row["cause"], *row["alternatives"])
         span = read_span(truth, answer, row)
         stall = re.search(r"stalls for (\d+) ms", row["reason"])
         yield Claim(
             members=members,
-            peers=tuple(dict.fromkeys(peer for peer in peers if peer not in members)),
+            peers=tuple(dict.fromkeys(peer for peer in row["peers"] if peer not in members)),
             direction=row["link"] and tuple(row["link"]),
             causes=causes,
             span=span,

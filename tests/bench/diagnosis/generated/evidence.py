@@ -35,7 +35,8 @@ class Evidence:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._config = json.loads((folder / "config.json").read_bytes())
-        self._faults = json.loads((folder / "results.json").read_bytes())["faults"]
+        self._results = json.loads((folder / "results.json").read_bytes())
+        self._faults = self._results["faults"]
         self._observed = json.loads((folder / OBSERVED).read_bytes())
         self._report = json.loads((folder / REPORT).read_bytes())
         events = map(json.loads, (folder / "events.jsonl").read_text().splitlines())
@@ -67,6 +68,9 @@ class Evidence:
             troubles=[trouble for trouble in troubles if trouble.span.start_s < self._to_s(end_ns)],
             statuses=[status for member in members for status in self._list_statuses(member)],
             cpu_waits=[wait for member in members for wait in self._list_cpu_waits(member)],
+            system=plan.system,
+            captured_s=self._to_s(end_ns),
+            outages=tuple(self._list_outages()),
         )
 
     def _to_s(self, time_ns: int | None) -> float:
@@ -125,6 +129,11 @@ class Evidence:
                     yield from (Trouble(kind, tuple(link.split("->")), span) for link in fault["links"])
                 elif mechanism in _KINDS_OF_MEMBERS:
                     yield from (Trouble(_KINDS_OF_MEMBERS[mechanism], (node,), span) for node in fault["nodes"])
+
+    def _list_outages(self) -> Iterator[Span]:
+        for outage in self._results["outages"]:
+            start_s = self._to_s(self._results["began_ns"]) + outage["start_s"]
+            yield Span(round(start_s, 2), round(start_s + outage["ms"] / 1000, 2))
 
     def _list_maintenance(self) -> Iterator[Trouble]:
         for event in self._select_events("operation called"):

@@ -32,7 +32,6 @@ from tests.bench.diagnosis.generated.sight import (
 )
 from tests.bench.diagnosis.generated.truth import NEVER_S, Kind, Span, Trouble, list_links
 
-MOST_CAUSES = 3
 _TOLERANCE_S = 1.0
 """The driver polls the members' roles, and learns of its own acts late if the machine is busy."""
 _LEADER_DATED_S = {False: 2.0, True: 5.0}
@@ -69,13 +68,15 @@ class Fault(StrEnum):
     """What is the matter with an answer."""
 
     HEALTHY = "names a healthy member or link"
-    CAUSE = "gives a cause that the run contradicts"
+    CAUSE = "lists causes without the true one"
     ENDED = "says that something lasts which had ended"
     PERIOD = "gives a period that the run contradicts"
     REMOVED = "calls a removed member a problem"
     LEADER = "names a wrong leader"
     QUORUM = "says that a working cluster had no leader"
     OVER = "says that something is over which lasts"
+    ALL_CLEAR = "finds no problem although no client was served"
+    FACT = "states something false of a member"
     OMISSION = "leaves out a member"
 
 
@@ -112,6 +113,16 @@ def select_excused(sight: Sight, answer: Answer | None) -> list[Claim]:
         and all(sight.was_starved(member, claim.span, claim.stall_s) for member in claim.members)
         and any(_judge_claim(sight, claim))
     ]
+
+
+def count_causes(sight: Sight, answer: Answer | None) -> Iterator[tuple[int, bool]]:
+    """Yield for each finding how many causes it lists, and whether one is true. An election is no cause."""
+    excused = select_excused(sight, answer)
+    for claim in read_claims(sight.truth, answer) if answer else ():
+        causes = [cause for cause in claim.causes if cause not in _OBSERVATIONS]
+        if not set(claim.causes) <= set(_WITHOUT_LEADER):
+            is_wrong = claim not in excused and {Fault.CAUSE, Fault.HEALTHY} & set(_judge_claim(sight, claim))
+            yield len(causes), bool(causes) and not is_wrong
 
 
 def count_explained(sight: Sight, answer: Answer | None) -> int:
@@ -169,7 +180,7 @@ def _judge_claim(sight: Sight, claim: Claim) -> Iterator[Fault]:
         if all(_had_leader(sight, member, claim.span) for member in claim.members):
             yield Fault.QUORUM
         return
-    if len(claim.causes) > MOST_CAUSES or _mistakes_direction(sight, claim):
+    if _mistakes_direction(sight, claim):
         yield Fault.CAUSE
     for member in claim.members:
         for peer in claim.peers or [None]:
@@ -194,7 +205,8 @@ def _left_quietly(sight: Sight, member: str) -> bool:
 
 
 def _judge_grounds(sight: Sight, claim: Claim, member: str, peer: str | None) -> Iterator[Fault]:
-    candidates = (trouble for cause in claim.causes for trouble in _select_grounds(sight, member, peer, cause))
+    causes = [cause for cause in claim.causes if cause not in _OBSERVATIONS] or claim.causes
+    candidates = (trouble for cause in causes for trouble in _select_grounds(sight, member, peer, cause))
     grounds = _select_near(candidates, claim.span)
     if not grounds:
         is_healthy = not _select_near(_select_grounds(sight, member, peer, _OBSERVATIONS[0]), claim.span)
@@ -271,8 +283,14 @@ def _judge_headline(sight: Sight, answer: Answer) -> Iterator[Fault]:
     if "It is over" in headline and any(each.span.end_s > end.end_s - 0.2 for each in sight.list_absences()):
         yield Fault.OVER
 
-    if answer["leader"] and not _has_led_lately(sight, answer["leader"], sight.span.end_s):
+    leader = answer.get("probable_leader", answer["leader"])
+    if (leader and not _has_led_lately(sight, leader, sight.span.end_s)) or (answer["leader"] and sight.truth.has_tls):
         yield Fault.LEADER
+    watched = Span(sight.span.start_s, max(sight.span.end_s, sight.truth.captured_s))
+    if answer["condition"] == "healthy" and any(each.overlap_s(watched) > RECOVERY_S for each in sight.truth.outages):
+        yield Fault.ALL_CLEAR
+    if "reached no majority" in headline and not any(find_spans(sight.span, sight.lacks_majority)):
+        yield Fault.QUORUM
     if answer["condition"] == "no-quorum" and not _may_have_lost_quorum(sight):
         yield Fault.QUORUM
 
@@ -311,13 +329,13 @@ def _judge_facts(sight: Sight, answer: Answer) -> Iterator[Mistake]:
         own = [(fact["member"],)]
         for silence in read_silences(sight.truth, answer, fact, sight.here):
             faults = _judge_grounds(sight, silence, fact["member"], next(iter(silence.peers), None))
-            yield from (Mistake(fault, fact["text"]) for fault in faults)
+            yield from (Mistake(Fault.FACT if each is Fault.CAUSE else each, fact["text"]) for each in faults)
         if _has_wrong_role(sight, fact["member"], fact["text"]):
             yield Mistake(Fault.LEADER, fact["text"])
         if fact["removed_s"] is not None:
             removals = sight.truth.select(own, [Kind.REMOVED])
             if not is_in(fact["removed_s"] + offset_s, map(widen, removals)):
-                yield Mistake(Fault.CAUSE, fact["text"])
+                yield Mistake(Fault.FACT, fact["text"])
         if fact["last_heard_s"] is not None:
             silences = (trouble.span for trouble in sight.truth.select(own, GONE))
             if is_in(fact["last_heard_s"] + offset_s, _shrink(list(silences))):
@@ -326,6 +344,7 @@ def _judge_facts(sight: Sight, answer: Answer) -> Iterator[Mistake]:
 
 def _has_wrong_role(sight: Sight, member: str, text: str) -> bool:
     """Whether a member that is heard to the end has another role than is stated."""
+    text = text.replace("probably ", "")
     if text.startswith(f"{member}: leader, heard to the end"):
         return not _has_led_lately(sight, member, sight.span.end_s)
     ending = Span(sight.span.end_s - _LEADER_DATED_S[sight.truth.has_tls] - _TOLERANCE_S, sight.span.end_s)

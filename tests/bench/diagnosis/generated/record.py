@@ -18,7 +18,7 @@ import msgspec
 
 from tests.bench.diagnosis.generated import tcpdump_fault
 from tests.bench.diagnosis.generated.evidence import OBSERVED, Evidence
-from tests.bench.diagnosis.generated.plans import Plan, draw_plan
+from tests.bench.diagnosis.generated.plans import PEER_PORTS, Plan, draw_plan
 from tests.bench.diagnosis.generated.truth import FILE
 from tests.tools.soak_verdicts.execution import run_to_end
 from tests.tools.soak_verdicts.processes import ProcessWatcher
@@ -34,9 +34,10 @@ def record(plan: Plan, folder: Path, scratch: Path = _MEMORY) -> None:
     with tempfile.TemporaryDirectory(dir=scratch) as name:
         store, kept = Path(name), Path(name, "kept")
         kept.mkdir()
-        capture = f"{tcpdump_fault.__file__}(folder={kept})@{plan.capture_s[0]}s..{plan.capture_s[1]}s"
+        options = f"folder={kept},port={PEER_PORTS[plan.system]}"
+        capture = f"{tcpdump_fault.__file__}({options})@{plan.capture_s[0]}s..{plan.capture_s[1]}s"
         arguments = ["--transparent", "--no-record", "--allow-crash", "--rate", "10", "--seed", str(plan.seed)]
-        arguments += ["--nodes", str(plan.nodes), "--duration", str(plan.duration_s)]
+        arguments += ["--system", plan.system, "--nodes", str(plan.nodes), "--duration", str(plan.duration_s)]
         arguments += ["--system-option", "tls=peers"] * plan.has_tls
         arguments += [f"--fault={fault}" for fault in (capture, *plan.faults)]
         run_to_end(
@@ -71,7 +72,7 @@ def _complete(plan: Plan, folder: Path) -> None:
 
 
 def main() -> int:
-    """Record the missing seeds, and derive the truth of all anew."""
+    """Record the missing seeds, and derive the truth of all again."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path)
     parser.add_argument("--seed", type=int, default=1, help="the first")

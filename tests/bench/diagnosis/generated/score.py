@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import statistics
 import subprocess
 import sys
 from collections import Counter
@@ -13,12 +14,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.bench.diagnosis.generated.claims import Answer
-from tests.bench.diagnosis.generated.judge import Fault, Mistake, count_explained, judge, select_excused
+from tests.bench.diagnosis.generated.judge import Fault, Mistake, count_causes, count_explained, judge, select_excused
 from tests.bench.diagnosis.generated.sight import Sight
 from tests.bench.diagnosis.generated.truth import FILE, Kind, load_truth
 
-MOST_WRONG = 0.02
-MOST_OMITTING = 0.05
+MIN_TRUE_SHARE = 0.95
+MAX_MEDIAN_CAUSES = 2
+MAX_OMITTING_SHARE = 0.05
 _EXPLAINER = Path(__file__).with_name("explain_all.py")
 
 
@@ -30,7 +32,7 @@ class Case(NamedTuple):
     sight: Sight
 
     def list_arguments(self) -> list[str]:
-        """Return all that ``explain`` is told."""
+        """Return the arguments of ``explain``."""
         return [str(self.capture), *(f"--node={name}={host}" for name, host in self.sight.truth.addresses.items())]
 
 
@@ -68,11 +70,13 @@ def _print_case(case: Case, answer: Answer | None, mistakes: Sequence[Mistake]) 
 def _print_scores(cases: Sequence[Case], answers: Sequence[Answer | None], found: Sequence[list[Mistake]]) -> bool:
     """Return whether the aims are met."""
     faults = [{mistake.fault for mistake in mistakes} for mistakes in found]
-    wrong = sum(bool(each - {Fault.OMISSION}) for each in faults)
+    wrong = sum(bool(each - {Fault.OMISSION, Fault.CAUSE}) for each in faults)
     omitting = sum(Fault.OMISSION in each for each in faults)
     print(f"{len(cases)} captures of {len({case.capture.parent for case in cases})} runs")
-    print(f"{wrong:4} have a wrong statement ({wrong / len(cases):.1%})")
-    for fault, count in Counter(fault for each in faults for fault in each - {Fault.OMISSION}).most_common():
+    print(f"{wrong:4} have a false observation or headline ({wrong / len(cases):.1%})")
+    for fault, count in Counter(
+        fault for each in faults for fault in each - {Fault.OMISSION, Fault.CAUSE}
+    ).most_common():
         print(f"{count:9} {fault}")
     print(f"{omitting:4} have an omission ({omitting / len(cases):.1%})")
     print(f"{answers.count(None):4} got no answer")
@@ -81,7 +85,12 @@ def _print_scores(cases: Sequence[Case], answers: Sequence[Answer | None], found
     absences = sum(len(list(case.sight.list_absences())) for case in cases)
     explained = sum(count_explained(*pair) for pair in pairs)
     print(f"{explained} of {absences} dead or cut-off members have a true cause")
-    return wrong <= MOST_WRONG * len(cases) and omitting <= MOST_OMITTING * len(cases)
+    lists = [each for pair in pairs for each in count_causes(*pair)]
+    true = sum(is_true for _, is_true in lists)
+    median = statistics.median([length for length, _ in lists] or [0])
+    print(f"{true} of {len(lists)} findings list the true cause, among {median:g} at the median")
+    are_causes_right = true >= MIN_TRUE_SHARE * len(lists) and median <= MAX_MEDIAN_CAUSES
+    return not wrong and are_causes_right and omitting <= MAX_OMITTING_SHARE * len(cases)
 
 
 def main() -> int:

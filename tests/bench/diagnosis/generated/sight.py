@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
@@ -106,7 +107,13 @@ class Sight:
         for member in self.truth.addresses:
             for span in find_spans(self.span, lambda time_s, member=member: self._is_absent(member, time_s)):
                 if span.end_s - span.start_s >= LEAST_S + self._measure_blindness_s(member, span.start_s):
-                    yield Absence(member, span)
+                    yield Absence(member, self._limit_to_contact(member, span))
+
+    def _limit_to_contact(self, member: str, span: Span) -> Span:
+        """Return the part of an absence that must be named. Outside etcd, a follower stops missing a former leader."""
+        if self.truth.system == "etcd" or member == self.here or self.is_leading(self.here, span.end_s):
+            return span
+        return Span(span.start_s, span.start_s + LEAST_S)
 
     def _is_absent(self, member: str, time_s: float) -> bool:
         if self.is_in_trouble([(member,), (self.here,)], [Kind.REMOVED], time_s):
@@ -121,6 +128,8 @@ class Sight:
     def _measure_blindness_s(self, member: str, start_s: float) -> float:
         """Return for how long an absence may go unnoticed, because the link was idle."""
         is_busy = any(self.is_leading(end, start_s - 0.2) for end in (member, self.here))
+        if self.truth.system != "etcd":  # its followers need not talk, and its heartbeats may be rare
+            return KEEPALIVE_S if is_busy else math.inf
         closes = self.is_in_trouble([(member,)], [Kind.DOWN], start_s)
         return 0.0 if is_busy or closes else KEEPALIVE_S
 
@@ -130,6 +139,11 @@ class Sight:
         return 2 * sum(self.is_in_trouble(list_links(self.here, [peer]), SEVERED, time_s) for peer in peers) > len(
             peers
         )
+
+    def lacks_majority(self, time_s: float) -> bool:
+        """Whether the capturing member may have been in contact with at most half of the members."""
+        members = [name for name in self.truth.addresses if not self.is_in_trouble([(name,)], [Kind.REMOVED], time_s)]
+        return 2 * sum(self.is_undisturbed(self.here, name, time_s) for name in members) <= len(members)
 
     def shows_removal(self, member: str) -> bool:
         """Whether a peer was removed for good, and the entry that removes it is readable in the capture."""

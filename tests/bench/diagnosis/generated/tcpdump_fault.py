@@ -11,7 +11,7 @@ from random import Random
 from raftmon.faults import Effect, Target
 from raftmon.setup.network.namespaces import in_namespace
 
-FILTER = "tcp port 2380 or icmp or icmp6"
+FILTER = "tcp port {port} or icmp or icmp6"
 """As in docs/reference/causes.md."""
 REPORT = "tcpdump.json"
 _BUFFERED_S = 3.0
@@ -21,9 +21,10 @@ _BUFFERED_S = 3.0
 class Tcpdump:
     """Writes ``NODE.pcap`` and REPORT into a folder. Its times are CLOCK_MONOTONIC."""
 
-    def __init__(self, name: str, folder: str = ".") -> None:
+    def __init__(self, name: str, folder: str = ".", port: int = 2380) -> None:
         self.name = name
         self._folder = Path(folder)
+        self._filter = FILTER.format(port=port)
         self._processes: dict[str, subprocess.Popen[str]] = {}
         self._began_ns: dict[str, int] = {}
 
@@ -33,9 +34,9 @@ class Tcpdump:
     def start(self, target: Target, random: Random) -> Effect:
         for node in target.topology.node_names():
             file = self._folder / f"{node}.pcap"
-            argv = ["tcpdump", "-i", "any", "-Z", "root", "-B", "16384"]
+            argv = ["tcpdump", "-i", "any", "-Z", "root", "-B", "16384", "-w", file, self._filter]
             with in_namespace(node):
-                self._processes[node] = subprocess.Popen([*argv, "-w", file, FILTER], stderr=subprocess.PIPE, text=True)
+                self._processes[node] = subprocess.Popen(argv, stderr=subprocess.PIPE, text=True)
         for node, process in self._processes.items():
             next(line for line in process.stderr if "listening on" in line)
             self._began_ns[node] = time.monotonic_ns()

@@ -1,17 +1,19 @@
 import pytest
 
 from raftmon.driver.run.faults.registry import make_fault
-from tests.bench.diagnosis.generated.plans import WEIGHTS, Plan, draw_plan
+from tests.bench.diagnosis.generated.plans import PEER_PORTS, SITUATIONS, WEIGHTS, Plan, draw_plan
 from tests.bench.diagnosis.generated.record import add_truth, record
 from tests.bench.diagnosis.generated.score import explain_all, list_cases
 from tests.bench.diagnosis.generated.truth import Kind, load_truth
 
 
 @pytest.mark.slow
-def test_the_seeds_cover_all_sizes_and_mechanisms():
-    plans = [draw_plan(seed) for seed in range(150)]
+def test_the_seeds_cover_all_systems_situations_and_mechanisms():
+    plans = [draw_plan(seed) for seed in range(400)]
     assert plans[7] == draw_plan(7)
-    assert len({(plan.nodes, plan.has_tls, len(plan.faults)) for plan in plans}) == 8
+    assert len({(plan.nodes, plan.has_tls, len(plan.faults)) for plan in plans if not plan.situation}) == 8
+    assert {plan.situation for plan in plans} == {"", *SITUATIONS}
+    assert {plan.system for plan in plans} == set(PEER_PORTS)
 
     names = {fault.partition("@")[0].partition("(")[0] for plan in plans for fault in plan.faults}
     nodes = ("n1", "n2", "n3", "n4", "n5")

@@ -1,8 +1,9 @@
 """Each kind of mistake is planted in an answer that is otherwise right. The capture is on n1, from 0 s to 20 s."""
 
+import msgspec
 import pytest
 
-from tests.bench.diagnosis.generated.judge import Fault, count_explained, judge
+from tests.bench.diagnosis.generated.judge import Fault, count_causes, count_explained, judge
 from tests.bench.diagnosis.generated.sight import Sight
 from tests.bench.diagnosis.generated.truth import NEVER_S, CpuWait, Kind, Span, Status, Trouble, Truth, list_links
 
@@ -17,11 +18,11 @@ def between(member, peers, kind=Kind.CUT, start_s=5, end_s=NEVER_S):
     return [Trouble(kind, link, Span(start_s, end_s)) for link in list_links(member, peers.split())]
 
 
-def see(troubles, *, leader="n1", has_tls=False, cpu_waits=()):
+def see(troubles, *, leader="n1", has_tls=False, cpu_waits=(), **fields):
     names = ("n1", "n2", "n3")
     statuses = [Status(name, "leader" if name == leader else "follower", 2, Span(-5, NEVER_S)) for name in names]
     truth = Truth("", has_tls, ZERO_NS, dict.fromkeys(names, ""), {"n1": Span(0, 20)}, troubles, statuses, cpu_waits)
-    return Sight(truth, "n1")
+    return Sight(msgspec.structs.replace(truth, **fields), "n1")
 
 
 def finding(member, cause, start_s=5, end_s=20, **fields):
@@ -87,12 +88,20 @@ PLANTED = {  # the troubles, a right answer, a wrong one, and its faults
         of("n3", Kind.PAUSED, 4, 5) + RESTARTED + of("n3", Kind.PAUSED, 10, 11), answer(WAS_DEAD),
         answer(finding("n3", "paused", 4, 11)), {Fault.CAUSE}),
     "a cause that never occurs": (DEAD, answer(IS_DEAD), answer(finding("n3", "certificate")), {Fault.CAUSE}),
-    "a list of guesses": (DEAD, answer(IS_DEAD), answer(finding("n3", "dead paused refused mtu")), {Fault.CAUSE}),
+    "a list without the true cause": (
+        DEAD, answer(finding("n3", "missing paused dead")), answer(finding("n3", "missing paused")), {Fault.CAUSE}),
+    "an exit that did not happen": (
+        of("n3", Kind.PAUSED), answer(facts=[fact("n3", text="Silent from 5.0 s to the end: its kernel")]),
+        answer(facts=[fact("n3", text="Silent from 5.0 s to the end: it closed its connections")]), {Fault.FACT}),
+    "a majority that was reached": (
+        DEAD, answer(IS_DEAD), answer(IS_DEAD, headline="n1 reached no majority"), {Fault.QUORUM}),
+    "a follower as the probable leader": (
+        [], answer(probable_leader="n1"), answer(probable_leader="n2"), {Fault.LEADER}),
     "the other direction": (ONE_WAY, answer(LOSS), answer(LOSS | {"link": ["n3", "n1"]}), {Fault.CAUSE}),
     "one direction of two": (
         between("n1", "n3"), answer(finding("n3", "unreachable")), answer(LOSS), {Fault.CAUSE}),
     "a removal for a death": (
-        DEAD, answer(IS_DEAD, facts=[fact("n3")]), answer(IS_DEAD, facts=[fact("n3", removed_s=5)]), {Fault.CAUSE}),
+        DEAD, answer(IS_DEAD, facts=[fact("n3")]), answer(IS_DEAD, facts=[fact("n3", removed_s=5)]), {Fault.FACT}),
     "a finding that lasts": (RESTARTED, answer(WAS_DEAD), answer(IS_DEAD), {Fault.ENDED}),
     "a headline that lasts": (
         RESTARTED, answer(WAS_DEAD, headline="n3 (dead). It is over."),
@@ -194,3 +203,19 @@ def test_an_observation_is_no_mistake_and_no_explanation():
     observed = answer(finding("n3", "missing"))
     assert find_faults(see(DEAD), observed) == set()
     assert [count_explained(see(DEAD), said) for said in (observed, answer(IS_DEAD))] == [0, 1]
+
+
+def test_no_problem_is_wrong_beside_an_outage():
+    sight = see(of("n1", Kind.SLOW_DISK), outages=(Span(5, 20),))
+    assert find_faults(sight, answer(condition="unknown")) == set()
+    assert find_faults(sight, answer(condition="healthy")) == {Fault.ALL_CLEAR}
+
+
+def test_under_tls_a_leader_may_only_be_suggested():
+    assert find_faults(see([], has_tls=True), answer(probable_leader="n1")) == set()
+    assert find_faults(see([], has_tls=True), answer(leader="n1")) == {Fault.LEADER}
+
+
+def test_each_finding_counts_with_its_number_of_causes():
+    findings = [finding("n3", causes) for causes in ("dead refused", "paused", "missing", "elections")]
+    assert list(count_causes(see(DEAD), answer(*findings))) == [(2, True), (1, False), (0, False)]

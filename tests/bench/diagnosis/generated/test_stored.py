@@ -1,4 +1,4 @@
-"""``data/`` has generated captures about which ``explain`` was once wrong. Each ``truth.json`` begins with its plan."""
+"""``data/`` has generated captures that ``explain`` must get right. Each ``truth.json`` begins with its plan."""
 
 from pathlib import Path
 

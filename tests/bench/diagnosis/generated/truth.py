@@ -82,6 +82,9 @@ class Truth(msgspec.Struct, frozen=True):
     troubles: list[Trouble]
     statuses: list[Status]
     cpu_waits: list[CpuWait]
+    system: str = "etcd"
+    captured_s: float = 0.0  # for how long tcpdump ran. If all members are dead, their packets end earlier
+    outages: tuple[Span, ...] = ()  # in which no client was served
 
     def select(self, ends: Iterable[tuple[str, ...]], kinds: Iterable[Kind] = Kind) -> list[Trouble]:
         """Return the troubles of these kinds that these members and links had."""

@@ -58,7 +58,12 @@ def _name_member(recording: Recording, label: str) -> str:
 
 
 def _has_right_condition(incident: Incident, answer: dict[str, Any]) -> bool:
-    """Whether the first line says "no quorum" if, and only if, the quorum was lost."""
+    """Whether the first line says "no quorum" if, and only if, the quorum was lost.
+
+    One member's capture may show only that this member reaches no majority.
+    """
+    if incident.quorum == "lost" and "reached no majority" in answer.get("headline", ""):
+        return True
     right = {"kept": {"degraded"}, "lost": {"no-quorum"}, "unsteady": {"degraded", "no-quorum"}}
     return answer["condition"] in right[incident.quorum]
 

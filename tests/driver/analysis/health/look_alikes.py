@@ -10,7 +10,7 @@ _LOOK_ALIKES = {
     Cause.TLS_MISMATCH: [Cause.REJECTED],
     Cause.UNREACHABLE: [Cause.ONE_WAY_LOSS, Cause.REFUSED],
     Cause.REJECTED: [Cause.CLUSTER_ID, Cause.VERSION],
-    Cause.SLOW_LINK: [Cause.PACKET_LOSS],
+    Cause.SLOW_LINK: [Cause.PACKET_LOSS, Cause.NARROW_LINK],
     Cause.SLOW_LEADER_DISK: [Cause.PAUSED, Cause.SLOW_PROCESS],
     Cause.SLOW_DISK: [Cause.PAUSED, Cause.SLOW_PROCESS],
 }

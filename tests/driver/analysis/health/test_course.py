@@ -7,8 +7,8 @@ import pytest
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.condition import assess
-from raftmon.driver.analysis.health.explanation.course import TroubleCourse, find_course
-from raftmon.driver.analysis.health.symptoms.detectors import observe
+from raftmon.driver.analysis.health.explanation.course import Course, find_course
+from raftmon.driver.analysis.health.observations.detectors import observe
 from raftmon.driver.analysis.health.visibility.reading import read_clusters
 from raftmon.driver.storage.recording import Recording
 from tests.tools.soak_verdicts.recorded import unpack
@@ -22,9 +22,9 @@ def test_a_recovery_in_the_last_moment_ends_a_trouble(name, cause, tmp_path):
     unpack(name, tmp_path)
     recording = Recording.open(tmp_path)
     (traffic,) = read_clusters(recording)
-    trouble = next(each for each in assess(traffic, observe(traffic)).troubles if each.cause is cause)
+    trouble = next(each for each in assess(traffic, observe(traffic)).explanations if each.cause is cause)
 
-    for after_s, course in ((0.2, TroubleCourse.OVER), (-0.5, TroubleCourse.ONGOING)):
+    for after_s, course in ((0.2, Course.OVER), (-0.5, Course.ONGOING)):
         recorded = Interval(traffic.period.start_s, trouble.period.end_s + after_s)
         seen = replace(trouble, period=trouble.period.clip(recorded))
         assert find_course(replace(traffic, period=recorded), seen) is course

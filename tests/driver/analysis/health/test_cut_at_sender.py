@@ -7,7 +7,7 @@ import pytest
 
 from raftmon.driver.analysis.account.reading import recall_raft
 from raftmon.driver.analysis.health.diagnose import diagnose_if_readable
-from raftmon.driver.analysis.health.symptoms import connections
+from raftmon.driver.analysis.health.observations import connections
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 

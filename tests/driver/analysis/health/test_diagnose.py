@@ -143,17 +143,16 @@ def copy_peers(copies):
     return change
 
 
-@pytest.mark.parametrize("copies", [{1: [], 2: [1, 2]}, {1: [1], 2: [2, 4, 5]}], ids=["all peers", "three of four"])
-def test_a_capture_point_that_hears_few_peers_is_itself_cut_off(copies, explain, rewrite):
-    first = explain(rewrite("unreachable", copy_peers(copies)))["findings"][0]
+def test_a_capture_point_that_hears_no_peer_is_probably_cut_off_itself(explain, rewrite):
+    first = explain(rewrite("unreachable", copy_peers({1: [], 2: [1, 2]})))["findings"][0]
     assert first["member"] == "n3"
-    assert first["reason"].startswith("n3 is probably cut off")
-    assert "the firewall of n3" in first["advice"]
+    assert first["reason"].startswith("n3 is cut off, or the hosts of n1 and n2 are all down")
 
 
-def test_a_capture_point_that_keeps_its_majority_is_not_blamed_for_two_silent_peers(explain, rewrite):
-    findings = explain(rewrite("unreachable", copy_peers({1: [1, 5], 2: [2, 4]})))["findings"]
-    assert sorted(map(summarize, findings)) == [("n2", "unreachable", None), ("n4", "unreachable", None)]
+@pytest.mark.parametrize("copies", [{1: [1, 5], 2: [2, 4]}, {1: [1], 2: [2, 4, 5]}], ids=["two", "three"])
+def test_a_capture_point_that_hears_a_peer_is_not_blamed_for_the_silent_ones(copies, explain, rewrite):
+    findings = explain(rewrite("unreachable", copy_peers(copies)))["findings"]
+    assert sorted(map(summarize, findings)) == [(f"n{number}", "unreachable", None) for number in copies[2]]
 
 
 def test_the_evidence_of_a_refusal_is_the_refused_syn(explain):

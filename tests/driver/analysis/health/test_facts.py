@@ -1,4 +1,4 @@
-"""Troubles that overlap, and members that leave. ``members/`` has tcpdump's captures on one member of etcd 3.5.30."""
+"""Problems that overlap, and members that leave. ``members/`` has tcpdump's captures on one member of etcd 3.5.30."""
 
 import re
 from pathlib import Path
@@ -7,10 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from raftmon.driver.analysis.health.columns.series import Interval
+from raftmon.driver.analysis.health.explanation.candidates import CAUSES
+from raftmon.driver.analysis.health.explanation.explanation import Explanation
 from raftmon.driver.analysis.health.explanation.patterns import join_patterns
 from raftmon.driver.analysis.health.explanation.side_effects import drop_side_effects
-from raftmon.driver.analysis.health.explanation.trouble import Trouble
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
 from raftmon.driver.analysis.health.visibility.run import RunRecords
 from raftmon.driver.cli import main
 from raftmon.monitor.packets.capture_reader import read_capture
@@ -101,8 +102,10 @@ def test_the_removal_of_the_leader_is_the_cause_of_its_election(explain_json):
 @pytest.mark.parametrize(("peer", "kept"), [("m2", 1), ("m3", 2)])
 def test_a_trouble_of_one_link_of_the_capturing_member_explains_nothing_on_another(peer, kept):
     def make_trouble(sign, other):
-        symptom = Symptom(sign, Interval(3, 13), member="m1", link=(other, "m1"))
-        return Trouble(causes=sign.causes, members=("m1",), period=symptom.period, symptom=symptom, peers=(other,))
+        symptom = Observation(sign, Interval(3, 13), member="m1", link=(other, "m1"))
+        return Explanation(
+            causes=CAUSES[sign], members=("m1",), period=symptom.period, observation=symptom, peers=(other,)
+        )
 
     troubles = [make_trouble(Sign.REFUSES_WHILE_RUNNING, "m2"), make_trouble(Sign.BLACKOUT, peer)]
     assert len(drop_side_effects(SimpleNamespace(capture_point="m1", is_from_monitor=False), troubles)) == kept
@@ -110,8 +113,11 @@ def test_a_trouble_of_one_link_of_the_capturing_member_explains_nothing_on_anoth
 
 @pytest.mark.parametrize(("deaths", "episodes"), [(2, [1, 1]), (3, [3])])
 def test_a_member_that_keeps_restarting_has_one_trouble(deaths, episodes):
-    symptoms = [Symptom(Sign.REFUSES_AFTER_EXIT, Interval(5 * each, 5 * each + 2)) for each in range(deaths)]
-    troubles = [Trouble(causes=each.causes, members=("m1",), period=each.period, symptom=each) for each in symptoms]
+    symptoms = [Observation(Sign.REFUSES_AFTER_EXIT, Interval(5 * each, 5 * each + 2)) for each in range(deaths)]
+    troubles = [
+        Explanation(causes=CAUSES[each.sign], members=("m1",), period=each.period, observation=each)
+        for each in symptoms
+    ]
     traffic = SimpleNamespace(members=["m1", "m2"], is_from_monitor=False, run=RunRecords())
 
     joined = join_patterns(traffic, troubles)

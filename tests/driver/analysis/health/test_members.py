@@ -37,7 +37,11 @@ def test_addresses_that_cannot_be_paired_are_reported_and_not_called_normal(node
 def test_a_member_may_have_two_addresses(explain_json):
     nodes = ["--node=m1=10.9.0.11", "--node=m2=10.9.0.12,10.96.0.12", "--node=m3=10.9.0.13,10.96.0.13:2380"]
     diagnosis = explain_json(incident("ok-service-nat"), *nodes)
-    assert (diagnosis["condition"], diagnosis["members"], diagnosis["leader"]) == ("healthy", ["m1", "m2", "m3"], "m1")
+    assert (diagnosis["condition"], diagnosis["members"], diagnosis["probable_leader"]) == (
+        "healthy",
+        ["m1", "m2", "m3"],
+        "m1",
+    )
 
 
 @pytest.mark.parametrize("second", ["10.9.0.11", "", "host"])
@@ -48,13 +52,13 @@ def test_a_second_address_must_be_one_that_no_other_member_has(second):
 def test_two_clusters_are_two(explain_json):
     diagnosis = explain_json(incident("ok-two-clusters"))
     assert list(map(to_numbers, diagnosis["clusters"])) == [[11, 12, 13], [14, 15, 16]]
-    assert "10.9.0.11 leads, and 10.9.0.12 and 10.9.0.13 answer" in diagnosis["headline"]
-    assert "10.9.0.16 leads, and 10.9.0.14 and 10.9.0.15 answer" in diagnosis["notes"][0]
+    assert "10.9.0.11 seems to lead, and 10.9.0.12 and 10.9.0.13 answer" in diagnosis["headline"]
+    assert "10.9.0.16 seems to lead, and 10.9.0.14 and 10.9.0.15 answer" in diagnosis["notes"][0]
 
 
 @pytest.mark.parametrize("name", ["follower-disk-hung-on-member", "service-nat-dead"])
 def test_the_leader_is_known_beside_a_sick_follower(name, explain_json):
-    assert explain_json(incident(name))["leader"] == "10.9.0.11"
+    assert explain_json(incident(name))["probable_leader"] == "10.9.0.11"
 
 
 def test_one_request_for_votes_does_not_show_a_lost_quorum(explain_json):

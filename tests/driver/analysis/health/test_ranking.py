@@ -4,13 +4,16 @@ import pytest
 
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval
-from raftmon.driver.analysis.health.explanation.ranking import rank_troubles
-from raftmon.driver.analysis.health.explanation.trouble import Trouble
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.explanation.candidates import CAUSES
+from raftmon.driver.analysis.health.explanation.explanation import Explanation
+from raftmon.driver.analysis.health.explanation.ranking import rank_explanations
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
 
 
 def make_trouble(sign, period, member):
-    return Trouble(causes=sign.causes, members=(member,), period=period, symptom=Symptom(sign, period, member=member))
+    return Explanation(
+        causes=CAUSES[sign], members=(member,), period=period, observation=Observation(sign, period, member=member)
+    )
 
 
 @pytest.mark.parametrize(
@@ -22,4 +25,4 @@ def test_elections_rank_below_the_trouble_during_which_they_began(candidate, sta
     partition = make_trouble(Sign.NO_ROUTE, Interval(5, 8), "n2")
     elections = make_trouble(Sign.CAMPAIGNS, Interval(start_s, start_s + 6), candidate)
 
-    assert rank_troubles([elections, partition])[0].cause is first
+    assert rank_explanations([elections, partition])[0].cause is first

@@ -81,7 +81,8 @@ def test_a_finding_stays_if_no_incident_explains_why_it_outlasts_its_fault(defau
         changed = replace(assessment, incidents=[change(each) for each in assessment.incidents])
         return {
             each.cause
-            for each in set(changed.troubles) - set(find_repeats(changed.traffic, changed.troubles, changed.incidents))
+            for each in set(changed.explanations)
+            - set(find_repeats(changed.traffic, changed.explanations, changed.incidents))
         }
 
     def forget_backoff(incident):
@@ -117,11 +118,11 @@ def test_the_capture_of_a_run_keeps_its_findings(default_run, capsys):
 
 def test_rules_that_harm_no_client_and_halt_no_member_are_no_problem(default_run):
     assessment = assess_run(default_run)
-    cut = next(each for each in assessment.troubles if each.cause == "unreachable")
-    loss = replace(cut, symptom=replace(cut.symptom, loss=0.05))
+    cut = next(each for each in assessment.explanations if each.cause == "unreachable")
+    loss = replace(cut, observation=replace(cut.observation, loss=0.05))
 
     def describe(trouble, **changes):
-        served = replace(assessment, troubles=[trouble], repeats={trouble: None}, **{"incidents": [], **changes})
+        served = replace(assessment, explanations=[trouble], repeats={trouble: None}, **{"incidents": [], **changes})
         return write_headline(served)
 
     assert describe(loss).startswith("no problem found: the clients were served throughout, although raftmon injected")

@@ -25,10 +25,10 @@ def explain_start(explain_json, copy_capture):
     [
         ("deposed-by-disk", [11], ["slow-disk"], [4], r"stalls for 3\.0 s.*\(3 times"),
         ("leader-disk-spikes", [11], ["slow-leader-disk"], [3], r"stalls for [78]\d\d ms.*\(4 times"),
-        ("shared-storage-stall", [11, 12, 13], ["slow-disk"], [5], "the disks of all members"),
+        ("shared-storage-stall", [11, 12, 13], ["slow-disk"], [5], "the disk of each of these members"),
         ("follower-pauses", [13], ["slow-process"], [1.5], r"stalls for (9\d\d ms|1\.0 s).*\(4 times"),
-        ("vpn-latency-spikes", [13], ["slow-link"], [3, 13], r"takes 55\d ms instead of 3\d ms"),
-        ("short-latency-spikes", [13], ["slow-link", "packet-loss"], [0.7], "under way"),
+        ("vpn-latency-spikes", [13], ["slow-link", "narrow-link"], [3, 13], r"takes 55\d ms instead of 3\d ms"),
+        ("short-latency-spikes", [13], ["slow-link", "packet-loss", "narrow-link"], [0.7], "under way"),
     ],
 )
 def test_stalls_get_their_cause_and_are_not_called_over(name, members, causes, starts_s, evidence, explain_json):

@@ -7,12 +7,11 @@ import pytest
 
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Citation
-from raftmon.driver.analysis.health.explanation.trouble import Trouble
-from raftmon.driver.analysis.health.symptoms.membership import LEAVING
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.explanation.candidates import CAUSES
+from raftmon.driver.analysis.health.explanation.explanation import Explanation
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
 from raftmon.driver.analysis.health.visibility.reading import read_clusters
 from raftmon.driver.analysis.health.words.findings import write_finding
-from raftmon.driver.analysis.health.words.wordings import WORDINGS
 from raftmon.driver.analysis.messages.formatting import format_operation
 from raftmon.driver.cli import main
 from raftmon.driver.storage.recording import Recording
@@ -55,11 +54,10 @@ def list_hazards(advice):
 
 @pytest.mark.parametrize("cause", [cause for cause in Cause if cause is not Cause.SLOW_MONITOR])  # it has no sign
 def test_the_advice_changes_nothing_and_a_repair_begins_with_a_backup(cause, traffic):
-    signs = [sign for sign in Sign if cause in sign.causes]
-    assert signs
+    signs = [sign for sign, causes in CAUSES.items() if cause in causes] or [Sign.STALLS]  # a leader's disk has none
     for sign in signs:
-        symptom = Symptom(sign, traffic.period, Citation(1), link=(HOSTILE, HOSTILE), stated=HOSTILE, action="drop")
-        trouble = Trouble(causes=sign.causes, members=(HOSTILE,), period=traffic.period, symptom=symptom)
+        symptom = Observation(sign, traffic.period, Citation(1), link=(HOSTILE, HOSTILE), stated=HOSTILE, action="drop")
+        trouble = Explanation(causes=(cause,), members=(HOSTILE,), period=traffic.period, observation=symptom)
         assert list_hazards(write_finding(traffic, trouble).advice) == [], sign
 
 
@@ -77,9 +75,10 @@ def test_harmful_advice_is_recognized(advice):
     assert list_hazards(advice)
 
 
-def test_every_sign_has_its_words_and_only_causes_that_look_alike():
-    assert set(WORDINGS) == set(Sign) - set(LEAVING)  # these are only facts
-    assert all({sign.causes[0], other} in INDISTINGUISHABLE for sign in Sign for other in sign.causes[1:])
+def test_a_sign_names_no_cause_and_has_only_causes_that_look_alike():
+    guesses = re.compile(r"probably|firewall|frozen|is down|is slow|cut off|too narrow")
+    assert [sign for sign in Sign if guesses.search(sign.value)] == []
+    assert all({first, other} in INDISTINGUISHABLE for first, *others in CAUSES.values() for other in others)
 
 
 def test_of_a_peer_url_only_the_address_is_printed(explain_json, copy_capture):

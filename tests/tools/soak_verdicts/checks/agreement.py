@@ -104,7 +104,8 @@ def _compare_findings(outputs: Outputs) -> Iterator[Mistake]:
         words = f"{finding['symptom']} Cause: {finding['reason']}"
         is_hidden = finding["repeats_fault"] and finding["injected"]
         for name in ("explain", "timeline", "report"):
-            is_shown = contains(texts[name], finding["symptom"]) and contains(texts[name], finding["reason"])
+            parts = [each["reason"] for each in finding["possible_causes"]] or [finding["reason"]]
+            is_shown = all(contains(texts[name], part) for part in (finding["symptom"], *parts))
             if is_shown == bool(is_hidden):
                 yield Mistake(f"the {name} {'repeats a fault' if is_shown else 'lacks a finding'}", words)
     listed = re.findall(r"^ *[+-][\d.]+ s +finding .*", texts["timeline"], re.MULTILINE)

@@ -10,8 +10,8 @@ import numpy as np
 
 from raftmon.driver.analysis.health.columns.series import Interval, Series, group_rows, merge_series
 from raftmon.driver.analysis.health.members.roster import Link
-from raftmon.driver.analysis.health.symptoms.attempts import UPLOAD_BYTES
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.observations.attempts import UPLOAD_BYTES
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
 from raftmon.driver.analysis.health.visibility.timing import CATCH_UP_S, KEEPALIVE_S, RECURRENCE_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.messages.snapshots import measure_snapshot
@@ -21,7 +21,7 @@ _BACK_OFF_S = 11.0  # hashicorp/raft waits up to 10.24 s before it tries a follo
 _MIN_SNAPSHOTS = 3  # a second snapshot is usual if the log was compacted during the first
 
 
-def find_stuck_learners(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_stuck_learners(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the learners that were still behind at the end. The recording must show them join."""
     end_s = traffic.period.end_s
     for (change, member), added_s in traffic.member_changes.items():
@@ -39,10 +39,10 @@ def find_stuck_learners(traffic: PeerTraffic) -> Iterator[Symptom]:
         in_time = commits[match.find_times(commits.index) - commits.time_s < STALL_S]
         period = Interval(in_time.period.end_s if in_time else offers[0].period.start_s, end_s)
         if period.length_s >= CATCH_UP_S:
-            yield Symptom(Sign.LEARNER_BEHIND, period, offers[0].cite(), member=member)
+            yield Observation(Sign.LEARNER_BEHIND, period, offers[0].cite(), member=member)
 
 
-def find_starved_followers(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_starved_followers(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the followers that answered heartbeats and were behind at the end, and yet got no append."""
     for replication in traffic.replications:
         member, leader, requests = replication.follower, replication.leader, replication.requests
@@ -61,10 +61,10 @@ def find_starved_followers(traffic: PeerTraffic) -> Iterator[Symptom]:
         if not (is_answering and is_last) or awaits_snapshot or traffic.is_sending_bulk((leader, member), period):
             continue
 
-        yield Symptom(Sign.ONLY_HEARTBEATS, period, heartbeats.cite(), member=member, link=(leader, member))
+        yield Observation(Sign.ONLY_HEARTBEATS, period, heartbeats.cite(), member=member, link=(leader, member))
 
 
-def find_stragglers(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_stragglers(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the followers that lacked committed entries for seconds."""
     for replication in traffic.replications:
         member, term = replication.follower, replication.requests.period
@@ -78,7 +78,7 @@ def find_stragglers(traffic: PeerTraffic) -> Iterator[Symptom]:
                 yield from classify_lag(traffic, Sign.LACKS_ENTRIES, link, period, late)
 
 
-def find_silent_members(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_silent_members(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the members that keep connections to the leader, and exchange no Raft message with it."""
     for (member, leader), sent in traffic.links.items():
         own = [each for each in traffic.rhythms if (each.leader, each.follower) == (leader, member)]
@@ -93,18 +93,20 @@ def find_silent_members(traffic: PeerTraffic) -> Iterator[Symptom]:
                     yield from classify_lag(traffic, Sign.NO_MESSAGES, (leader, member), gap, meanwhile)
 
 
-def classify_lag(traffic: PeerTraffic, sign: Sign, link: Link, period: Interval, events: Series) -> Iterator[Symptom]:
+def classify_lag(
+    traffic: PeerTraffic, sign: Sign, link: Link, period: Interval, events: Series
+) -> Iterator[Observation]:
     """Yield a follower's lag, unless it is getting a snapshot. A decoded snapshot has its own detector."""
     leader, member = link
     is_decoded = any(row["target"] == member for row in traffic.select_messages("MsgSnap"))
     sees_all = traffic.run.is_own_cluster and bool(traffic.replications)  # then other bulk data is posted appends
     if not (traffic.is_etcd and traffic.is_sending_bulk(link, period)) or (sees_all and not is_decoded):
-        yield Symptom(sign, period, events.cite(), member=member, witness=leader)
+        yield Observation(sign, period, events.cite(), member=member, witness=leader)
     elif not is_decoded:
-        yield Symptom(Sign.SNAPSHOT_FLOWS, period, member=member, link=link)
+        yield Observation(Sign.SNAPSHOT_FLOWS, period, member=member, link=link)
 
 
-def find_failed_snapshots(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_failed_snapshots(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the members that were sent snapshot after snapshot, or a snapshot that did not end."""
     snapshots = traffic.select_messages("MsgSnap")
     for member in traffic.members:
@@ -123,21 +125,21 @@ def find_failed_snapshots(traffic: PeerTraffic) -> Iterator[Symptom]:
 
             link = (first["source"], member)
             if not is_repeated and traffic.is_sending_bulk(link, period):
-                yield Symptom(Sign.SNAPSHOT_FLOWS, period, member=member, link=link)
+                yield Observation(Sign.SNAPSHOT_FLOWS, period, member=member, link=link)
                 continue
 
             transfer = measure_snapshot(traffic.database, first)
             sign = Sign.SNAPSHOT_UNACKNOWLEDGED if transfer["complete"] else Sign.SNAPSHOT_INCOMPLETE
             evidence = traffic.to_series(attempts).cite()
-            yield Symptom(sign, period, evidence, member=member, link=link, size_bytes=transfer["bytes"] or 0)
+            yield Observation(sign, period, evidence, member=member, link=link, size_bytes=transfer["bytes"] or 0)
 
 
-def find_repeated_uploads(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_repeated_uploads(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the members that were sent one large request after another. Only snapshots are sent that way."""
     for link in traffic.links:
         for run in _select_uploads(traffic, link).split(RECURRENCE_S):
             if run.count_ticks(STALL_S) >= _MIN_SNAPSHOTS:
-                yield Symptom(Sign.REPEATED_UPLOADS, run.period, run.cite(), member=link[1], link=link)
+                yield Observation(Sign.REPEATED_UPLOADS, run.period, run.cite(), member=link[1], link=link)
 
 
 def _select_uploads(traffic: PeerTraffic, link: Link) -> Series:

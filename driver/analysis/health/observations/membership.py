@@ -1,6 +1,6 @@
 """Detects members that are not where their peers expect them: moved, absent and removed ones.
 
-Nothing is expected of a member while it is removed, so ``end_at_removals`` cuts that time out of its symptoms.
+Nothing is expected of a member while it is removed, so ``end_at_removals`` cuts that time out of its observations.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ import numpy as np
 
 from raftmon.driver.analysis.health.columns.series import Citation, Interval, Series, merge_series
 from raftmon.driver.analysis.health.members.roster import UNKNOWN_PEER, Link
-from raftmon.driver.analysis.health.symptoms.connections import find_rejections
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.observations.connections import find_rejections
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
 from raftmon.driver.analysis.health.visibility.timing import CATCH_UP_S, KEEPALIVE_S, RETRY_S, STALL_S, START_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
 from raftmon.monitor.packets.view import FIN
@@ -25,7 +25,7 @@ _LASTING_SHARE = 0.7  # of the recording. For a shorter time, a peer that is sta
 _ADDITIONS = ("add_node", "add_learner")
 
 
-def find_moved_members(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_moved_members(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the members of etcd that dial a peer, while that peer dials another address or none."""
     if traffic.period.length_s < RETRY_S or UNKNOWN_PEER in {end for end, _ in traffic.links}:
         return
@@ -39,7 +39,7 @@ def find_moved_members(traffic: PeerTraffic) -> Iterator[Symptom]:
         if stated := _find_stated_move(traffic, member, silent):
             yield stated
         elif old and member not in traffic.network.listeners:
-            yield Symptom(
+            yield Observation(
                 Sign.OTHER_ADDRESS_DIALLED,
                 traffic.period,
                 calls.cite(),
@@ -51,7 +51,7 @@ def find_moved_members(traffic: PeerTraffic) -> Iterator[Symptom]:
             yield _classify_one_sided_calls(traffic, link, calls)
 
 
-def _find_stated_move(traffic: PeerTraffic, member: str, silent: list[str]) -> Symptom | None:
+def _find_stated_move(traffic: PeerTraffic, member: str, silent: list[str]) -> Observation | None:
     """Return the request in which a member states another address than its own, if nobody answers there."""
     roster = traffic.network.roster
     answering = {end.host for each, end in traffic.network.listeners.items() if each not in silent}
@@ -59,7 +59,7 @@ def _find_stated_move(traffic: PeerTraffic, member: str, silent: list[str]) -> S
         stated = _find_stated_host(urls)
         if stated and roster.name_host(host) == member and stated not in (host, *answering):
             former = roster.name_host(stated)
-            return Symptom(
+            return Observation(
                 Sign.STATES_OTHER_ADDRESS,
                 traffic.period,
                 Citation(packet),
@@ -89,36 +89,36 @@ def _find_stated_host(urls: str) -> str | None:
         return None
 
 
-def _classify_one_sided_calls(traffic: PeerTraffic, link: Link, calls: Series) -> Symptom:
+def _classify_one_sided_calls(traffic: PeerTraffic, link: Link, calls: Series) -> Observation:
     """If another peer dials the caller, or the called member dials nobody, the caller's address is not at fault."""
     caller, called = link
     dialling = set(filter(traffic.is_dialled, traffic.links))
     is_dialled = any(target == caller for _, target in dialling)
     if is_dialled or (called == traffic.capture_point and all(source != called for source, _ in dialling)):
-        return Symptom(Sign.DIALS_NOBODY, traffic.period, calls.cite(), member=called, link=(called, caller))
-    return Symptom(Sign.NOT_DIALLED, traffic.period, calls.cite(), member=caller, link=(called, caller))
+        return Observation(Sign.DIALS_NO_PEER, traffic.period, calls.cite(), member=called, link=(called, caller))
+    return Observation(Sign.NOT_DIALLED, traffic.period, calls.cite(), member=caller, link=(called, caller))
 
 
-def find_absent_members(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_absent_members(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the members that the user named and that have no packet. In etcd, all members talk to each other."""
     sees_all = traffic.is_etcd or traffic.capture_point in traffic.find_leaders(traffic.period)
     is_certain = sees_all and Sight.PAIRED in traffic.sight and traffic.period.length_s >= 2 * STALL_S
     for name, address in traffic.absent.items():
-        yield Symptom(
+        yield Observation(
             Sign.ABSENT if is_certain else Sign.PERHAPS_OUT_OF_SIGHT, traffic.period, member=name, stated=address
         )
 
 
-def find_removals(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_removals(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the time from each removal until the member was back. A leader's may leave the cluster without one."""
     for member in traffic.members:
         for sign, start_s in _list_departures(traffic, member):
-            yield Symptom(sign, Interval(start_s, _find_return_s(traffic, member, start_s)), member=member)
+            yield Observation(sign, Interval(start_s, _find_return_s(traffic, member, start_s)), member=member)
 
             if traffic.run.incidents is None and member in traffic.find_leaders(Interval(start_s - STALL_S, start_s)):
                 for vacancy in traffic.list_vacancies(traffic.stall_s):
                     if abs(vacancy.start_s - start_s) < 2 * STALL_S:
-                        yield Symptom(Sign.LEADER_REMOVED, vacancy, member=member)
+                        yield Observation(Sign.LEADER_REMOVED, vacancy, member=member)
 
 
 def _find_return_s(traffic: PeerTraffic, member: str, removed_s: float) -> float:
@@ -171,17 +171,21 @@ def _list_last_calls_s(traffic: PeerTraffic, member: str) -> Iterator[float]:
                 break
 
 
-def end_at_removals(traffic: PeerTraffic, symptoms: list[Symptom]) -> Iterator[Symptom]:
-    """Yield the symptoms without the times in which their members had been removed, or were leaving."""
-    absences = [each for each in symptoms if each.sign in LEAVING]
-    for symptom in symptoms:
-        period = symptom.period
+def end_at_removals(traffic: PeerTraffic, observations: list[Observation]) -> Iterator[Observation]:
+    """Yield the observations without the times in which their members had been removed, or were leaving."""
+    absences = [each for each in observations if each.sign in LEAVING]
+    for observation in observations:
+        period = observation.period
         for absence in absences:
-            if absence.member not in (*symptom.ends, symptom.witness, traffic.capture_point):
+            if absence.member not in (*observation.ends, observation.witness, traffic.capture_point):
                 continue
             start_s, end_s = absence.period
-            is_persistent = symptom.sign is Sign.REMOVED_ERROR and period.end_s > start_s + CATCH_UP_S
-            if symptom.sign in (*LEAVING, Sign.LEADER_REMOVED) or is_persistent or period.overlap_s(absence.period) < 0:
+            is_persistent = observation.sign is Sign.REMOVED_ERROR and period.end_s > start_s + CATCH_UP_S
+            if (
+                observation.sign in (*LEAVING, Sign.LEADER_REMOVED)
+                or is_persistent
+                or period.overlap_s(absence.period) < 0
+            ):
                 continue
             if period.start_s < start_s - STALL_S:
                 period = Interval(period.start_s, start_s)
@@ -190,4 +194,4 @@ def end_at_removals(traffic: PeerTraffic, symptoms: list[Symptom]) -> Iterator[S
             else:
                 break
         else:
-            yield symptom if period == symptom.period else replace(symptom, period=period)
+            yield observation if period == observation.period else replace(observation, period=period)

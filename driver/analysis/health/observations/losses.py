@@ -13,7 +13,7 @@ import numpy as np
 from raftmon.driver.analysis.health.columns.series import MEDIAN, Interval, quantile
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import Link
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
 from raftmon.driver.analysis.health.visibility.timing import MOMENT_S, PROMPT_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.monitor.packets.view import RST, SYN
@@ -30,7 +30,7 @@ _MIN_SMALL_PACKETS = 5
 _MAX_SMALL_LOSS = 0.05  # a link that loses more small packets is lossy at any size
 
 
-def find_blackouts(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_blackouts(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which nothing that a member sent to a peer was acknowledged."""
     for link in traffic.links:
         for blackout in _find_blackouts_of(traffic, link):
@@ -38,7 +38,7 @@ def find_blackouts(traffic: PeerTraffic) -> Iterator[Symptom]:
                 yield blackout
 
 
-def _find_blackouts_of(traffic: PeerTraffic, link: Link) -> Iterator[Symptom]:
+def _find_blackouts_of(traffic: PeerTraffic, link: Link) -> Iterator[Observation]:
     """Yield the blackouts of one link."""
     sent = traffic.links[link]
     if not sent.is_repeat.any():
@@ -62,19 +62,19 @@ def _find_blackouts_of(traffic: PeerTraffic, link: Link) -> Iterator[Symptom]:
             yield _classify_blackout(traffic, link, lost, period)
 
 
-def _classify_blackout(traffic: PeerTraffic, link: Link, lost: Segments, period: Interval) -> Symptom:
+def _classify_blackout(traffic: PeerTraffic, link: Link, lost: Segments, period: Interval) -> Observation:
     """Classify a blackout by what is seen of the other direction."""
     source, target = link
     evidence = lost[lost.is_repeat].cite()
     meanwhile = Interval(lost.period.start_s + _IN_FLIGHT_S, lost.period.end_s)
     replies = traffic.links[target, source].during(meanwhile)
     if heard := replies[replies.is_new & (replies.acked_s <= lost.period.end_s + MOMENT_S / 2)]:
-        return Symptom(Sign.BLACKOUT_ONE_WAY, period, evidence, link=link, loss=1, proof=heard.first_packet)
+        return Observation(Sign.BLACKOUT_ONE_WAY, period, evidence, link=link, loss=1, proof=heard.first_packet)
 
-    return Symptom(Sign.BLACKOUT, period, evidence, link=link, is_directed=False, loss=1)
+    return Observation(Sign.BLACKOUT, period, evidence, link=link, is_directed=False, loss=1)
 
 
-def find_lossy_links(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_lossy_links(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which a link lost a share of its packets."""
     for (source, target), sent in traffic.links.items():
         for losses in sent[sent.replaces_loss].split(RETRY_S):
@@ -91,14 +91,14 @@ def find_lossy_links(traffic: PeerTraffic) -> Iterator[Symptom]:
             elif _measure_loss(back) < share / 4 and not back.find_gaps(period, STALL_S):
                 sign = Sign.LOSS_ONE_WAY
             is_directed = sign is Sign.LOSS_ONE_WAY
-            yield Symptom(sign, period, losses.cite(), link=(source, target), is_directed=is_directed, loss=share)
+            yield Observation(sign, period, losses.cite(), link=(source, target), is_directed=is_directed, loss=share)
 
 
 def _measure_loss(sent: Segments) -> float:
     return float(sent.replaces_loss.sum() / max(np.count_nonzero(sent.size), 1))
 
 
-def find_black_holes(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_black_holes(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which a link lost its large packets and delivered the small."""
     for link, sent in traffic.links.items():
         is_stuck = (np.minimum(sent.acked_s, sent.reset_s) - sent.time_s > STALL_S / 2) & ~sent.has(RST)
@@ -118,7 +118,7 @@ def find_black_holes(traffic: PeerTraffic) -> Iterator[Symptom]:
 
 def _find_size_limits(
     traffic: PeerTraffic, link: Link, vanished: Segments, arrived: Segments, size: float
-) -> Iterator[Symptom]:
+) -> Iterator[Observation]:
     """Yield the periods in which no payload of this size arrived, and smaller payloads arrived without loss."""
     for blackout in _find_blackouts_of(traffic, link):
         if blackout.sign is not Sign.BLACKOUT_ONE_WAY:  # a single stuck stream looks like that
@@ -158,7 +158,7 @@ def _find_size_limits(
 
         sign = Sign.LARGE_RETRANSMISSIONS if is_retransmitted else Sign.LARGE_GAPS
         ip_size = round(size + quantile(run.ip_size - run.size, MEDIAN))
-        yield Symptom(sign, Interval(start_s, end_s), run.cite(), link=link, size_bytes=ip_size)
+        yield Observation(sign, Interval(start_s, end_s), run.cite(), link=link, size_bytes=ip_size)
 
 
 def _is_flapping(traffic: PeerTraffic, link: Link, vanished: Segments) -> bool:

@@ -9,7 +9,7 @@ import numpy as np
 from raftmon.driver.analysis.health.columns.series import FLOOR, MEDIAN, Delays, Interval, quantile
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import Link
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
@@ -28,7 +28,7 @@ _SEGMENT_BYTES = 1500
 _BULK_BYTES = 3000  # in flight
 
 
-def find_slow_links(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_slow_links(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which nearly all round trips of a link were long, or far longer than usual."""
     floors_s = {link: trips.quantile(FLOOR) for link, trips in traffic.round_trips.items() if trips}
     both_ways_s = (floors_s[link] + floors_s[link[::-1]] for link in floors_s if link[::-1] in floors_s)
@@ -68,12 +68,12 @@ def _may_be_the_host(traffic: PeerTraffic, link: Link, slow: Delays) -> bool:
     return not traffic.is_etcd or traffic.writes[link[::-1]].during(period).count_ticks() < slow.count_ticks() / 2
 
 
-def _classify_slow_link(traffic: PeerTraffic, link: Link, slow: Delays, usual_s: float) -> Symptom:
+def _classify_slow_link(traffic: PeerTraffic, link: Link, slow: Delays, usual_s: float) -> Observation:
     total_s = sum(traffic.measure_network_s(each, slow.period, MEDIAN) for each in (link, link[::-1]))
     forward_s = _measure_one_way(traffic, link, slow)
     is_directed = forward_s is not None and abs(forward_s - total_s / 2) > total_s / 4
     if not is_directed and _is_distance(traffic, link, slow):
-        return Symptom(
+        return Observation(
             Sign.STEADY_DISTANCE, slow.period, link=min(link, link[::-1]), delay_s=total_s, usual_s=traffic.beat_s
         )
 
@@ -81,7 +81,7 @@ def _classify_slow_link(traffic: PeerTraffic, link: Link, slow: Delays, usual_s:
     if forward_s is not None and forward_s < total_s / 2:
         link = link[::-1]
     period = Interval(slow.period.start_s, slow.period.end_s + min(float(slow.delay_s[-1]), 2 * slow.median_s))
-    return Symptom(sign, period, slow.cite(), link=link, is_directed=is_directed, delay_s=total_s, usual_s=usual_s)
+    return Observation(sign, period, slow.cite(), link=link, is_directed=is_directed, delay_s=total_s, usual_s=usual_s)
 
 
 def _measure_one_way(traffic: PeerTraffic, link: Link, slow: Delays) -> float | None:
@@ -99,7 +99,7 @@ def _measure_one_way(traffic: PeerTraffic, link: Link, slow: Delays) -> float | 
     return None
 
 
-def find_narrow_links(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_narrow_links(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which segments queued on a link, and left it at a fixed number of bytes per second."""
     # etcd's streams carry data one way, so their receivers do not hold acknowledgements back for a reply.
     limit_s = _NOTICEABLE_S if traffic.is_etcd else _SLOW_S
@@ -115,12 +115,12 @@ def find_narrow_links(traffic: PeerTraffic) -> Iterator[Symptom]:
                 continue
 
             period = Interval(period.start_s, min(period.end_s + float(queued.delay_s[-1]), traffic.period.end_s))
-            yield Symptom(
+            yield Observation(
                 Sign.QUEUE, period, queued.cite(), link=(source, target), delay_s=queued.median_s, bytes_per_s=rate
             )
 
 
-def find_policed_links(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_policed_links(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which a link dropped packets before the capture point, and let a constant rate through."""
     for (source, target), sent in traffic.links.items():
         for losses in sent[sent.replaces_loss].split(KEEPALIVE_S):
@@ -132,13 +132,13 @@ def find_policed_links(traffic: PeerTraffic) -> Iterator[Symptom]:
             rate = quantile(rates, MEDIAN)
             is_constant = quantile(rates, 0.9) < _POLICER_TOLERANCE * quantile(rates, 0.2)
             if rate >= 20 * _SEGMENT_BYTES and is_constant:
-                yield Symptom(Sign.POLICER, period, losses.cite(), link=(source, target), bytes_per_s=rate)
+                yield Observation(Sign.POLICER, period, losses.cite(), link=(source, target), bytes_per_s=rate)
 
 
 def _measure_bottleneck(traffic: PeerTraffic, link: Link, period: Interval) -> float | None:
     """Return the bytes per second of a bottleneck on the link, or at an interface that it shares with other links."""
     sent = traffic.links[link].during(period)
-    rate = _measure_bulk_rate(sent) or _measure_pace(sent)
+    rate = _measure_bulk_rate(sent)
     for end in (0, 1):
         sharing = [each.during(period) for other, each in traffic.links.items() if other[end] == link[end]]
         if rate is None and len(sharing) > 1:
@@ -159,47 +159,8 @@ def _measure_overflow(sent: Segments) -> float | None:
     return rate if rate > _CONTRAST * _SEGMENT_BYTES / round_trip_s / np.sqrt(repeated) else None
 
 
-def _measure_pace(sent: Segments) -> float | None:
-    """Return the bytes per second of a bottleneck, or None if the segments show no bottleneck.
-
-    A bottleneck spaces queued segments by their size. A link that is only long keeps the spacing of the sender.
-    """
-    carried = np.cumsum(sent.ip_size)
-    rows = np.flatnonzero(~np.isnan(sent.round_trip_s))
-    rows = rows[np.diff(np.maximum.accumulate(sent.acked_s[rows]) // _MIN_SPACING_S, append=np.inf) > 0]
-    left_s = sent.time_s[rows] - np.nan_to_num(sent.queued_s[rows])
-    arrived_s = sent.acked_s[rows]
-
-    # A link's latency and a delayed acknowledgement can be slow together, without any queue.
-    transit_s = arrived_s - left_s
-    latency_s = transit_s.min(initial=_SLOW_S)
-    spacing_s = np.diff(arrived_s)
-    was_queued = (left_s[1:] < arrived_s[:-1]) & (spacing_s > 0) & (transit_s - latency_s >= _SLOW_S)[1:]
-
-    # A full queue drops packets, and those take no time on the link.
-    next_arrival_s = np.append(arrived_s, np.inf)[rows.searchsorted(np.arange(len(sent)))]
-    is_doubtful = sent.is_repeat | (sent.is_new & (sent.acked_s > next_arrival_s + _SLOW_S))
-    was_queued &= np.diff(np.cumsum(is_doubtful)[rows]) == 0
-    if was_queued.sum() < _MIN_SAMPLES:
-        return None
-    sizes = np.diff(carried[rows])[was_queued]
-    sent_spacing_s = np.diff(left_s)[was_queued]
-    spacing_s = spacing_s[was_queued]
-
-    # Take the rate at which the link ran for most of the time.
-    rates = sizes / spacing_s
-    order = np.argsort(rates)
-    rate = float(rates[order][np.cumsum(spacing_s[order]).searchsorted(spacing_s.sum() / 2)])
-    is_paced = (rates > rate / _PACE_TOLERANCE) & (rates < rate * _PACE_TOLERANCE)
-    is_stretched = is_paced & (spacing_s > 2 * sent_spacing_s)
-
-    is_limit = sizes[rates > 2 * rate].sum() < sizes.sum() / 2
-    is_steady = spacing_s[is_paced].sum() >= spacing_s.sum() / 2
-    return rate if is_limit and is_steady and is_stretched.sum() >= max(_MIN_SAMPLES, is_paced.sum() / 20) else None
-
-
 def _measure_bulk_rate(sent: Segments) -> float | None:
-    """Like ``_measure_pace``, for bulk data, whose sender adopts the pace of the bottleneck.
+    """Return the bytes per second of a bottleneck, or None if bulk data shows none.
 
     In a queue, the delay varies in proportion to the bytes ahead. On a long link, it does not depend on them.
     """

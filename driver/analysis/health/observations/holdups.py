@@ -13,7 +13,7 @@ import numpy as np
 
 from raftmon.driver.analysis.health.columns.series import Column, Delays, Interval, to_delays
 from raftmon.driver.analysis.health.members.roster import Link
-from raftmon.driver.analysis.health.symptoms.waits import Awaited, Holdup, Waits, measure_waits
+from raftmon.driver.analysis.health.observations.waits import OF_A_LEADER, Awaited, Holdup, Waits, measure_waits
 from raftmon.driver.analysis.health.visibility.timing import (
     BURST_S,
     CATCH_UP_S,
@@ -25,6 +25,7 @@ from raftmon.driver.analysis.health.visibility.timing import (
     STALL_S,
 )
 from raftmon.driver.analysis.health.visibility.traffic import STREAMS, PeerTraffic
+from raftmon.monitor.packets.view import FIN, RST
 
 
 def list_waits(traffic: PeerTraffic) -> dict[str, Waits]:
@@ -89,15 +90,17 @@ def _list_late_deliveries(traffic: PeerTraffic, link: Link) -> Delays:
 
 
 def _is_connected(traffic: PeerTraffic, link: Link, waits: Waits) -> Column:
-    """Return during which waits all of etcd's streams between two members were open, and the capture lacks nothing."""
-    if not traffic.is_etcd or link not in traffic.links:
+    """Return during which waits the connections between two members were open, and the capture lacks nothing."""
+    if link not in traffic.links:
         return np.zeros(len(waits), bool)
-    ends_s = waits.ends.time_s
+    sent, ends_s = traffic.links[link], waits.ends.time_s
+    if not traffic.is_etcd:  # only a leader is known to owe messages
+        stays_open = sent[sent.has(FIN | RST)].find_next_s(waits.time_s - MOMENT_S) > waits.time_s + STALL_S
+        return np.asarray(np.isin(waits.awaited, OF_A_LEADER) & stays_open)
     open_streams = np.zeros(len(waits), int)
     for _, lifetime in (*traffic.streams[link], *traffic.streams[link[::-1]]):
         open_streams += (lifetime.start_s + MOMENT_S < waits.time_s) & (ends_s < lifetime.end_s)
 
-    sent = traffic.links[link]
     is_complete = sent[sent.missing_bytes > 0].find_next_s(waits.time_s) > ends_s + BURST_S
     return np.asarray((open_streams >= STREAMS) & (is_complete | (waits.delay_s >= CATCH_UP_S)))
 
@@ -112,7 +115,7 @@ def _classify_by_member(traffic: PeerTraffic, member: str, waits: Waits) -> Wait
     may_write = waits.is_writing | ((waits.awaited == Awaited.REPLY) & (waits.delay_s >= CATCH_UP_S))
     may_have_resigned = is_running & ~may_write & (waits.awaited != Awaited.REPLY) & (waits.delay_s >= STALL_S)
 
-    # A halt has its own symptom, and the answers to its backlog are all late.
+    # A halt has its own observation, and the answers to its backlog are all late.
     halts = [traffic.to_period(each.start_ns, each.stop_ns) for each in traffic.run.log.pauses if each.node == member]
     halts = [each for each in halts if each.length_s >= STALL_S] + life.find_gaps(traffic.period, KEEPALIVE_S)
 

@@ -12,13 +12,11 @@ from dataclasses import replace
 
 import numpy as np
 
-from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Column, Interval, Series, merge_series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import UNKNOWN_PEER, Link
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.observations.observation import EXITS, Observation, Sign
 from raftmon.driver.analysis.health.visibility.timing import (
-    BURST_S,
     DRAIN_S,
     KEEPALIVE_S,
     MOMENT_S,
@@ -35,15 +33,55 @@ _MIN_PROMPTS = 6  # ignored heartbeats, of the ten in an election timeout
 _OUTAGES = (Sign.NO_ROUTE, Sign.PEER_UNHEARD, Sign.NOTHING_LEAVES, Sign.NO_PACKETS, Sign.UNHEARD)
 
 
-def find_silences(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_silences(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the silences of all members. One that changes its kind, as when a paused process is killed, has parts."""
     for member in sorted({source for source, _ in traffic.links}.intersection(traffic.members)):
         gaps = traffic.signs_of_life[member].find_gaps(traffic.period, STALL_S / 2)
         gaps = [gap for gap in gaps if not is_starting(traffic, member, gap)]
-        yield from _follow_up([part for gap in gaps for part in _divide_at_exit(traffic, member, gap)])
+        parts = (part for gap in gaps for part in _divide_at_exit(traffic, member, gap))
+        silences = list(_follow_up([_end_when_unasked(traffic, _begin_when_asked(traffic, part)) for part in parts]))
+        yield from silences
+        if all(each.period.end_s < traffic.period.end_s for each in silences):
+            yield from _find_last_exit(traffic, member)
 
 
-def _follow_up(silences: list[Symptom]) -> Iterator[Symptom]:
+def _find_last_exit(traffic: PeerTraffic, member: str) -> Iterator[Observation]:
+    """Yield an exit in the last packets. A capture ends with that of its own member if no peer is left to dial it."""
+    here, end_s = traffic.capture_point, traffic.period.end_s
+    recent = [sent.during(traffic.ending) for link, sent in traffic.links.items() if link[0] == here]
+    if here is None or any(np.any(sent.is_new_data & np.isinf(sent.closed_s)) for sent in recent):
+        return
+    closed = find_exit(traffic, member, Interval(end_s, end_s + MOMENT_S), STREAMS if traffic.is_etcd else 1)
+    if closed and (member == here or _exits_first(traffic, closed)):
+        yield Observation(Sign.SILENCE_AFTER_EXIT, Interval(closed.period.end_s, end_s), closed.cite(), member=member)
+
+
+def _end_when_unasked(traffic: PeerTraffic, silence: Observation) -> Observation:
+    """End a peer's silence once it owes the capturing member nothing. Only etcd's followers keep talking."""
+    here, period = traffic.capture_point, silence.period
+    others = [each.requests.during(period) for each in traffic.rhythms if each.leader != silence.member]
+    if traffic.is_etcd or here in (None, silence.member, *traffic.find_leaders(period)) or not any(others):
+        return silence
+    calls = merge_series(_select_received(traffic, silence.member, period).values())
+    replaced_s = merge_series(others).period.start_s
+    called_s = calls.period.end_s if calls else period.start_s
+    if called_s > max(replaced_s, period.end_s - KEEPALIVE_S):
+        return silence
+    return replace(silence, period=Interval(period.start_s, max(replaced_s, called_s)))
+
+
+def _begin_when_asked(traffic: PeerTraffic, silence: Observation) -> Observation:
+    """Begin a member's first silence when a peer first called it. Until then, it may not have been a member."""
+    received = [*traffic.links.items(), *traffic.network.undelivered.items()]
+    called_s = min((sent.period.start_s for link, sent in received if link[1] == silence.member and sent), default=0.0)
+    start_s, end_s = silence.period
+    is_added = any(member == silence.member for _, member in traffic.member_changes)
+    usual_s = RETRY_S if silence.sign is Sign.NO_ROUTE and not is_added else STALL_S  # the kernel first waits for ARP
+    is_late = start_s == traffic.period.start_s and start_s + usual_s < called_s < end_s
+    return replace(silence, period=Interval(called_s, end_s)) if is_late else silence
+
+
+def _follow_up(silences: list[Observation]) -> Iterator[Observation]:
     """Read each of a member's silences in the light of the one before it.
 
     After an outage, it closes connections that timed out, and TCP holds its data back: that is no further silence.
@@ -57,7 +95,7 @@ def _follow_up(silences: list[Symptom]) -> Iterator[Symptom]:
             yield silence
         if silence.sign in _OUTAGES:
             recovered_s = silence.period.end_s + RETRY_S
-        elif silence.causes[0] is Cause.DEAD:
+        elif silence.sign in (*EXITS, Sign.REFUSES_IN_SILENCE):
             started_s = silence.period.end_s
 
 
@@ -90,7 +128,7 @@ def _select_received(traffic: PeerTraffic, member: str, period: Interval) -> dic
     return {link: sent for link, sent in received if sent}
 
 
-def _divide_at_exit(traffic: PeerTraffic, member: str, gap: Interval) -> Iterator[Symptom]:
+def _divide_at_exit(traffic: PeerTraffic, member: str, gap: Interval) -> Iterator[Observation]:
     closed = find_exit(traffic, member, gap, 1 if _find_refusal(traffic, member, gap) else STREAMS)
     if not closed or _keeps_a_connection(
         traffic, member, Interval(max(closed.period.end_s, gap.start_s) + DRAIN_S, gap.end_s)
@@ -104,15 +142,33 @@ def _divide_at_exit(traffic: PeerTraffic, member: str, gap: Interval) -> Iterato
         yield replace(refusal, sign=Sign.REFUSES_AFTER_EXIT, proof=closed.first_packet)
     elif gap.start_s == traffic.period.start_s:  # the process was never seen running, so only its silence is known
         yield from _divide_at_outages(traffic, member, down)
-    elif _shows_exit(traffic, member, closed, down):
-        yield Symptom(Sign.SILENCE_AFTER_EXIT, down, closed.cite(), member=member)
+    elif down.length_s >= traffic.silence_s and (_is_watched(traffic, member, down) or _exits_first(traffic, closed)):
+        yield Observation(Sign.SILENCE_AFTER_EXIT, down, closed.cite(), member=member)
 
 
-def _shows_exit(traffic: PeerTraffic, member: str, closed: Series, down: Interval) -> bool:
-    """Whether closed connections and a silence suffice. A peer that drops a removed member closes them one by one."""
+def _is_watched(traffic: PeerTraffic, member: str, silence: Interval) -> bool:
+    """Whether a silence says anything about a member. While the capturing member is down, its peers owe it nothing."""
     here = traffic.capture_point
-    is_unwatched = here and here != member and traffic.signs_of_life[here].find_gaps(down, down.length_s / 2)
-    return down.length_s >= traffic.silence_s and not (is_unwatched and closed.period.length_s >= 2 * BURST_S)
+    return here in (None, member) or not traffic.signs_of_life[str(here)].find_gaps(silence, silence.length_s / 2)
+
+
+def _exits_first(traffic: PeerTraffic, closed: Series) -> bool:
+    """Whether a peer hung up before the capturing member did, and without a last word, as only a killed process does.
+
+    A running peer closes its own ends in response, or takes leave of a member that was removed.
+    """
+    sent = next(each for each in traffic.links.values() if closed.first_packet in each.packet)
+    hang_ups = sent[np.isin(sent.packet, closed.packet) & _is_hang_up(traffic, sent)]
+    if not hang_ups:
+        return False
+    has_farewell = np.isin(sent.flow, hang_ups.flow) & sent.is_tls_farewell
+    goes_on = sent.during(Interval(hang_ups.period.start_s, closed.period.end_s + DRAIN_S)).is_new_data
+    return not has_farewell.any() and not goes_on.any()
+
+
+def _is_hang_up(traffic: PeerTraffic, sent: Segments) -> Column:
+    """Return which packets are the first to close a connection that their sender had accepted."""
+    return np.asarray((sent.time_s == sent.closed_s) & ~np.isin(sent.port, traffic.network.ports))
 
 
 def _end_at_restart(traffic: PeerTraffic, member: str, down: Interval) -> Interval:
@@ -134,8 +190,7 @@ def find_exit(traffic: PeerTraffic, member: str, period: Interval, least: int = 
         aborts = sent.has(RST) & (sent.time_s == sent.closed_s) & np.isin(sent.flow, sent.flow[~sent.has(RST)])
         for closed in sent[(sent.has(FIN) & sent.is_new) | aborts].split(STALL_S / 2):
             is_old = ~np.isin(closed.flow, sent.flow[sent.has(SYN)])
-            hangs_up = (closed.time_s == closed.closed_s) & ~np.isin(closed.port, traffic.network.ports)
-            fins = closed[closed.has(FIN) & (is_old | hangs_up)]
+            fins = closed[closed.has(FIN) & (is_old | _is_hang_up(traffic, closed))]
             if len(closed) >= least and len(fins) >= (2 if traffic.is_etcd else 1):
                 return fins
     return None
@@ -151,7 +206,7 @@ def _keeps_a_connection(traffic: PeerTraffic, member: str, period: Interval) -> 
     return False
 
 
-def _divide_at_outages(traffic: PeerTraffic, member: str, gap: Interval) -> Iterator[Symptom]:
+def _divide_at_outages(traffic: PeerTraffic, member: str, gap: Interval) -> Iterator[Observation]:
     """Yield the parts of a silence in which the host left its peers' packets unanswered, and the parts in between."""
     start_s = gap.start_s
     for unheard in traffic.packets[member].find_gaps(gap, STALL_S):
@@ -162,7 +217,7 @@ def _divide_at_outages(traffic: PeerTraffic, member: str, gap: Interval) -> Iter
     yield from _classify_by_kernel(traffic, member, Interval(start_s, gap.end_s))
 
 
-def _list_outages(traffic: PeerTraffic, member: str, unheard: Interval) -> Iterator[Symptom]:
+def _list_outages(traffic: PeerTraffic, member: str, unheard: Interval) -> Iterator[Observation]:
     """Yield a time without any packet of a member, for each peer that got an ICMP error or retransmitted in vain."""
     for link in (link for link in traffic.links if link[1] == member):
         sent = traffic.links[link].during(unheard)
@@ -177,10 +232,10 @@ def _list_outages(traffic: PeerTraffic, member: str, unheard: Interval) -> Itera
             evidence = repeats.cite()
         else:
             continue
-        yield Symptom(sign, unheard, evidence, member=member, link=link, is_directed=False, loss=1)
+        yield Observation(sign, unheard, evidence, member=member, link=link, is_directed=False, loss=1)
 
 
-def _classify_by_kernel(traffic: PeerTraffic, member: str, gap: Interval) -> Iterator[Symptom]:
+def _classify_by_kernel(traffic: PeerTraffic, member: str, gap: Interval) -> Iterator[Observation]:
     if refusal := _find_refusal(traffic, member, gap):
         was_heard = bool(traffic.signs_of_life[member].during(Interval(gap.start_s - KEEPALIVE_S, gap.start_s)))
         yield replace(refusal, sign=Sign.REFUSES_WITHOUT_EXIT) if was_heard else refusal
@@ -191,7 +246,7 @@ def _classify_by_kernel(traffic: PeerTraffic, member: str, gap: Interval) -> Ite
             return
         is_same_process = gap.start_s == traffic.period.start_s or _keeps_a_connection(traffic, member, gap)
         if is_same_process or not traffic.is_etcd:  # a new one listens for a while before it responds
-            yield Symptom(Sign.SILENCE, gap, ignored.cite(), member=member)
+            yield Observation(Sign.SILENCE, gap, ignored.cite(), member=member)
     elif Sight.ETCD | Sight.TCPDUMP | Sight.PAIRED in traffic.sight:
         for unheard in traffic.packets[member].find_gaps(gap, traffic.silence_s):
             here = traffic.capture_point
@@ -199,9 +254,9 @@ def _classify_by_kernel(traffic: PeerTraffic, member: str, gap: Interval) -> Ite
             if unheard.start_s == traffic.period.start_s and any(sent) and all(map(_are_opened, sent)):
                 continue  # it had yet to join
             if here and here != member and not traffic.signs_of_life[here].find_gaps(unheard, KEEPALIVE_S):
-                yield Symptom(Sign.UNHEARD, unheard, member=member, link=(here, member), is_directed=False, loss=1)
+                yield Observation(Sign.UNHEARD, unheard, member=member, link=(here, member), is_directed=False, loss=1)
             elif here in (None, member) or not traffic.packets[here].find_gaps(unheard, unheard.length_s / 2):
-                yield Symptom(Sign.NO_PACKETS, unheard, member=member)  # else the capture shows nothing of any peer
+                yield Observation(Sign.NO_PACKETS, unheard, member=member)  # else the capture shows nothing of any peer
 
 
 def _waits_to_serve(traffic: PeerTraffic, member: str, gap: Interval) -> bool:
@@ -227,7 +282,7 @@ def _waits_for_probe(traffic: PeerTraffic, member: str, gap: Interval) -> bool:
     return traffic.is_etcd and before.start_s > traffic.period.start_s and gap.length_s < RETRY_S and not has_stream
 
 
-def _find_refusal(traffic: PeerTraffic, member: str, gap: Interval) -> Symptom | None:
+def _find_refusal(traffic: PeerTraffic, member: str, gap: Interval) -> Observation | None:
     """Return a silence in which the member's port refused a peer, and no connection with that peer worked."""
     for link, sent in _select_received(traffic, member, gap).items():
         refused = sent[sent.is_refused]
@@ -235,7 +290,7 @@ def _find_refusal(traffic: PeerTraffic, member: str, gap: Interval) -> Symptom |
             continue
         if not select_delivered(sent, refused.period):
             port = int(refused.port[0])
-            return Symptom(Sign.REFUSES_IN_SILENCE, gap, refused.cite(), member=member, peers=link[:1], port=port)
+            return Observation(Sign.REFUSES_IN_SILENCE, gap, refused.cite(), member=member, peers=link[:1], port=port)
     return None
 
 

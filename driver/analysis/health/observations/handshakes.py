@@ -10,8 +10,8 @@ import numpy as np
 from raftmon.driver.analysis.health.columns.payloads import Content
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.members.roster import PAIR_S, Link
-from raftmon.driver.analysis.health.symptoms.attempts import Attempts, End, classify_attempts
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.observations.attempts import Attempts, End, classify_attempts
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
@@ -33,7 +33,7 @@ class _Objection(NamedTuple):
     attempts: Attempts
 
 
-def find_failed_handshakes(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_failed_handshakes(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which a link's new connections were accepted, and ended in the same way at once."""
     objections = []
     for link in traffic.links:
@@ -41,7 +41,7 @@ def find_failed_handshakes(traffic: PeerTraffic) -> Iterator[Symptom]:
         attempts = classify_attempts(traffic, link)
         for end, sign in _MISMATCHES.items():
             for run in _find_runs(attempts, end):
-                yield Symptom(sign, run.period, run.cite(), link=link)
+                yield Observation(sign, run.period, run.cite(), link=link)
         for run in _find_runs(attempts, End.UNANSWERED):
             yield _classify_hang_ups(traffic, link, run)
         objections += [_Objection(dialler, listener, link, run) for run in _find_runs(attempts, End.LISTENER_REJECTED)]
@@ -57,23 +57,22 @@ def _find_runs(attempts: Attempts, end: End) -> Iterator[Attempts]:
             yield run
 
 
-def _classify_objections(traffic: PeerTraffic, objections: list[_Objection]) -> Iterator[Symptom]:
-    """Yield a symptom for each link on which a certificate is rejected. It names the owner, unless both object."""
+def _classify_objections(traffic: PeerTraffic, objections: list[_Objection]) -> Iterator[Observation]:
+    """Yield an observation for each link on which a certificate is rejected. It names the owner, unless both object."""
     pairs = {(each.judge, each.owner) for each in objections}
     is_general = len(traffic.members) > 1 and {each.owner for each in objections} >= set(traffic.members)
     for judge, owner, link, run in objections:
         period = Interval(run.period.start_s, min(float(run.closed_s.max()), traffic.period.end_s))
         if (owner, judge) not in pairs:
             sign = Sign.SERVER_CERTIFICATE_REJECTED if owner == link[1] else Sign.CLIENT_CERTIFICATE_REJECTED
-            yield Symptom(sign, period, run.cite(), member=owner, link=link)
-        elif is_general:
-            sign = Sign.ALL_CERTIFICATES_REJECTED
-            yield Symptom(sign, period, run.cite(), link=link, is_directed=False, others=tuple(traffic.members))
+            yield Observation(sign, period, run.cite(), member=owner, link=link)
         else:
-            yield Symptom(Sign.BOTH_CERTIFICATES_REJECTED, period, run.cite(), link=link, is_directed=False)
+            others = tuple(traffic.members) if is_general else ()
+            sign = Sign.MUTUAL_CERTIFICATE_REJECTION
+            yield Observation(sign, period, run.cite(), link=link, is_directed=False, others=others)
 
 
-def _classify_hang_ups(traffic: PeerTraffic, link: Link, run: Attempts) -> Symptom:
+def _classify_hang_ups(traffic: PeerTraffic, link: Link, run: Attempts) -> Observation:
     """Classify connections that are closed without a response. Whether the listener sends anything else decides."""
     listener = link[1]
     inner = run.period.widen(-STALL_S)
@@ -81,14 +80,14 @@ def _classify_hang_ups(traffic: PeerTraffic, link: Link, run: Attempts) -> Sympt
     on_its_connections = sent.is_new_data & (sent.wait_s < STALL_S) & ~np.isin(sent.port, traffic.network.ports)
     life = traffic.signs_of_life[listener].during(inner) or sent[on_its_connections]
     if not life:
-        return Symptom(Sign.HANGS_UP_IN_SILENCE, run.period, run.cite(), member=listener, link=link)
+        return Observation(Sign.HANGS_UP_IN_SILENCE, run.period, run.cite(), member=listener, link=link)
 
     is_plain = traffic.is_etcd and np.any(run.content == Content.HTTP_REQUEST)
     sign = Sign.HANGS_UP_ON_HTTP if is_plain else Sign.HANGS_UP_WHILE_RUNNING
-    return Symptom(sign, run.period, run.cite(), member=listener, link=link, proof=life.first_packet)
+    return Observation(sign, run.period, run.cite(), member=listener, link=link, proof=life.first_packet)
 
 
-def find_ignored_requests(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_ignored_requests(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the members that answered no new connection, while their old ones worked."""
     for link, sent in traffic.links.items():
         received = traffic.links[link[::-1]]
@@ -102,21 +101,21 @@ def find_ignored_requests(traffic: PeerTraffic) -> Iterator[Symptom]:
             life = back[back.is_new_data]
             is_running = not life.find_gaps(period, KEEPALIVE_S)
             if len(run) > 1 and period.length_s >= RETRY_S and is_running:
-                yield Symptom(
+                yield Observation(
                     Sign.NEVER_RESPONDS, period, run.cite(), member=link[1], link=link, proof=life.first_packet
                 )
 
 
-def find_hidden_rejections(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_hidden_rejections(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which one connection after another was closed after its first response."""
     for link in traffic.links:
         attempts = classify_attempts(traffic, link)
         for run in attempts[attempts.end == End.ANSWERED].split(KEEPALIVE_S):
             if run.period.length_s >= 2 * KEEPALIVE_S and len(run) >= _REDIALS_PER_S * run.period.length_s:
-                yield Symptom(Sign.HANGS_UP_AFTER_RESPONSE, run.period, run.cite(), link=link)
+                yield Observation(Sign.HANGS_UP_AFTER_RESPONSE, run.period, run.cite(), link=link)
 
 
-def find_unknown_callers(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_unknown_callers(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the members whose streams a peer turns down under TLS, and which that peer never dials.
 
     A removed member asks for its two streams at once, exits at the response, and is started again.
@@ -131,4 +130,4 @@ def find_unknown_callers(traffic: PeerTraffic) -> Iterator[Symptom]:
         if np.any(attempts.end == End.REFUSED):
             continue  # the peer is the one that keeps ending
         if refused.count_ticks(STALL_S) >= 2 and attempts[is_paired].count_ticks(STALL_S) >= 2:
-            yield Symptom(Sign.UNKNOWN_CALLER, attempts.period, refused.cite(), member=member, link=(member, peer))
+            yield Observation(Sign.UNKNOWN_CALLER, attempts.period, refused.cite(), member=member, link=(member, peer))

@@ -35,9 +35,13 @@ class Awaited(IntEnum):
     REPLY = auto()  # of a follower: any reply to a heartbeat or an entry
     ACK = auto()  # of a follower: the acknowledgement of an entry, after it has synced that
     HEARTBEAT = auto()  # of a leader: any message within its heartbeat interval
-    COMMIT = auto()  # of a leader: its next message after it has sent and synced an entry
+    COMMIT = auto()  # of a leader: the commit index of an entry that a majority has
+    SYNC = auto()  # of etcd's leader: its next message after it has sent and synced an entry
     ANSWER = auto()  # of a leader: any message after a follower has forwarded a read or a write
     PROBE = auto()  # of any member: the response to a probe, or a keepalive. Neither waits for the disk
+
+
+OF_A_LEADER = (Awaited.HEARTBEAT, Awaited.COMMIT, Awaited.SYNC, Awaited.ANSWER)
 
 
 class Holdup(IntEnum):
@@ -67,7 +71,7 @@ class Waits(Delays):
     @property
     def has_led(self) -> bool:
         """Whether any of these was for the member as the leader."""
-        return bool(np.isin(self.awaited, (Awaited.HEARTBEAT, Awaited.COMMIT, Awaited.ANSWER)).any())
+        return bool(np.isin(self.awaited, OF_A_LEADER).any())
 
     def drop_repeats(self) -> Waits:
         """Return one wait for each stall. A stall delays several messages, which then leave together."""
@@ -83,9 +87,10 @@ def measure_waits(traffic: PeerTraffic, link: Link) -> list[Waits]:
             entries = _arrive(traffic, rhythm, rhythm.entries)
             acks = _make_waits(Awaited.ACK, entries, _find_acks_s(traffic, rhythm, rhythm.entries), is_writing=True)
             parts += [_measure_replies(traffic, rhythm), acks]
-        elif (rhythm.leader, rhythm.follower) == link and traffic.is_etcd and rhythm.replies:
+        elif (rhythm.leader, rhythm.follower) == link and rhythm.replies:
             parts += [_measure_heartbeats(traffic, rhythm), _measure_commits(traffic, rhythm)]
-            parts.append(_measure_answers(traffic, rhythm))
+            if traffic.is_etcd:  # the order in which it syncs and sends shows much shorter stalls
+                parts += [_measure_syncs(traffic, rhythm), _measure_answers(traffic, rhythm)]
     if traffic.is_etcd and link in traffic.links:
         parts += [_measure_probes(traffic, link), *_measure_keepalives(traffic, link)]
     return parts
@@ -146,6 +151,8 @@ def _measure_heartbeats(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
     requests = traffic.requests[rhythm.leader]
     interval_s = measure_interval_s(rhythm.beats)
     overdue_s = _OVERDUE_BEATS * interval_s if interval_s else traffic.stall_s
+    if not traffic.is_etcd:  # other systems stagger their heartbeats, or send none while they have entries
+        overdue_s = traffic.stall_s if interval_s else traffic.silence_s
     last = requests.during(rhythm.requests.period.widen(BURST_S))
     last = last[np.minimum(requests.find_next_s(last.time_s), traffic.period.end_s) - last.time_s > overdue_s]
     ends_s = np.array([_find_end_of_silence_s(traffic, rhythm, float(start_s)) for start_s in last.time_s])
@@ -164,7 +171,7 @@ def _find_end_of_silence_s(traffic: PeerTraffic, rhythm: Rhythm, start_s: float)
         return end_s
 
     around = Interval(start_s, start_s).widen(traffic.stall_s / 2)
-    if not rhythm.replies.during(around) or _has_stopped_leading(traffic, leader, start_s):
+    if not _had_followers(traffic, rhythm, around) or _has_stopped_leading(traffic, rhythm, start_s):
         return np.inf
     for other in (each for each in traffic.rhythms if each.leader != leader):
         replaced_s = other.requests.find_after_s(around.start_s)
@@ -177,8 +184,19 @@ def _find_end_of_silence_s(traffic: PeerTraffic, rhythm: Rhythm, start_s: float)
     return min(end_s, traffic.find_next_message_s(leader, start_s + MOMENT_S))
 
 
-def _has_stopped_leading(traffic: PeerTraffic, leader: str, at_s: float) -> bool:
+def _had_followers(traffic: PeerTraffic, rhythm: Rhythm, period: Interval) -> bool:
+    """Whether a follower answered its leader, and so did a majority if that is visible. If not, a leader steps down."""
+    own = (each for each in traffic.rhythms if each.leader == rhythm.leader)
+    answering = {each.follower for each in own if each.replies.during(period)}
+    is_visible = traffic.shows_all_links or traffic.capture_point == rhythm.leader
+    return rhythm.follower in answering and (len(answering) >= traffic.size // 2 or not is_visible)
+
+
+def _has_stopped_leading(traffic: PeerTraffic, rhythm: Rhythm, at_s: float) -> bool:
     """Whether a leader fell silent at a later term or without a quorum. One that stalls wakes up as leader."""
+    leader = rhythm.leader
+    if rhythm.sequel and at_s >= rhythm.requests.period.end_s - MOMENT_S:
+        return not traffic.find_leaders(Interval(at_s + MOMENT_S, rhythm.sequel.period.start_s + MOMENT_S))
     silence = Interval(at_s, traffic.find_next_message_s(leader, at_s + MOMENT_S))
     votes = traffic.select_messages("MsgPreVote", "MsgVote", "MsgPreVoteResp", during=silence)
     if any(row["source"] == leader for row in votes):
@@ -191,6 +209,21 @@ def _has_stopped_leading(traffic: PeerTraffic, leader: str, at_s: float) -> bool
 
 
 def _measure_commits(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
+    """Measure for how long a leader's commit index stood still below an entry that a majority had acknowledged.
+
+    A leader may announce a commit only with its next heartbeat. So only a later message with the old index counts.
+    """
+    if not rhythm.replication or Sight.RESPONSE_TERMS not in traffic.sight:
+        return _make_waits(Awaited.COMMIT, rhythm.entries[:0], np.empty(0), is_writing=True)
+    entries, requests = rhythm.replication.appends, rhythm.replication.requests
+    due = Series(_find_majority_s(traffic, rhythm), entries.packet)
+    commit_s = traffic.commits.find_times(entries.index)
+    is_stalled = requests[requests.commit > 0].find_next_s(due.time_s + traffic.stall_s) < commit_s
+    ends_s = np.minimum(commit_s, requests.period.end_s)
+    return _make_waits(Awaited.COMMIT, due[is_stalled], ends_s[is_stalled], is_writing=True)
+
+
+def _measure_syncs(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
     """Measure the syncs of etcd's leader. It sends an entry, and then nothing until it has synced that.
 
     Its silence shows a sync only if a message falls due meanwhile: the commit index, or a heartbeat.
@@ -211,7 +244,7 @@ def _measure_commits(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
     ends_s = np.where(is_commit_late, commit_s, np.minimum(next_s, commit_s))
     is_shown = is_beat_late | is_commit_late | (ends_s - entries.time_s < BURST_S)
     is_shown &= ends_s <= np.minimum(rhythm.requests.period.end_s + BURST_S, entries.time_s + traffic.stall_s)
-    return _make_waits(Awaited.COMMIT, starts[is_shown], ends_s[is_shown], is_writing=True)
+    return _make_waits(Awaited.SYNC, starts[is_shown], ends_s[is_shown], is_writing=True)
 
 
 def _measure_answers(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
@@ -233,7 +266,8 @@ def _measure_answers(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
 
 def _find_majority_s(traffic: PeerTraffic, rhythm: Rhythm) -> Column:
     """Return when the commit of each entry can pass the capture point. Infinity if too few followers are visible."""
-    needed = max(len(traffic.members) // 2, 1)
+    knows_all = traffic.is_etcd or traffic.shows_all_links or traffic.size > 2
+    needed = max(traffic.size // 2, 1) if knows_all else 2  # a follower may talk only to its leader
     acks_s = [np.full(len(rhythm.entries), np.inf)] * needed
     for each in traffic.rhythms:
         if each.leader == rhythm.leader and each.requests.during(rhythm.requests.period):

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import numpy as np
 
 from raftmon.driver.analysis.health.columns.series import Delays, Interval
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
 from raftmon.driver.analysis.health.visibility.rhythm import select_appends
 from raftmon.driver.analysis.health.visibility.timing import PROMPT_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
@@ -34,7 +34,7 @@ _ALARM_SIGNS = {_NO_SPACE: Sign.NOSPACE_ALARM, _CORRUPT: Sign.CORRUPT_ALARM}
 _CLOCK_LIMIT_S = 1.0  # etcd warns from here on
 
 
-def find_alarms(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_alarms(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods from an alarm's entry to the entry that disarms it."""
     names = read_member_names(traffic.database)
     raised: dict[tuple[int, int], list[sqlite3.Row]] = defaultdict(list)
@@ -56,10 +56,10 @@ def find_alarms(traffic: PeerTraffic) -> Iterator[Symptom]:
         entries = traffic.to_series(rows)
         period = Interval(entries.period.start_s, end_s)
         stated = owner or (f"{ident:x}" if ident else "")
-        yield Symptom(_ALARM_SIGNS[kind], period, entries.cite(), member=owner or rows[0]["source"], stated=stated)
+        yield Observation(_ALARM_SIGNS[kind], period, entries.cite(), member=owner or rows[0]["source"], stated=stated)
 
 
-def find_encrypted_alarms(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_encrypted_alarms(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the leaders whose entries have the size of an alarm. Over its quota, etcd logs one instead of each put."""
     for rhythm in traffic.rhythms:
         for stream, sizes in select_appends(traffic.network, (rhythm.leader, rhythm.follower)):
@@ -69,10 +69,10 @@ def find_encrypted_alarms(traffic: PeerTraffic) -> Iterator[Symptom]:
                 entries = stream[is_entry].during(alarms.period)
                 is_lasting = alarms.period.end_s >= traffic.period.end_s - RETRY_S and alarms.period.length_s >= RETRY_S
                 if is_lasting and alarms.count_ticks() >= _MIN_ALARMS and len(alarms) >= _ALARM_SHARE * len(entries):
-                    yield Symptom(Sign.ALARM_SIZED_ENTRIES, alarms.period, alarms.cite(), member=rhythm.leader)
+                    yield Observation(Sign.ALARM_SIZED_ENTRIES, alarms.period, alarms.cite(), member=rhythm.leader)
 
 
-def find_wrong_clocks(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_wrong_clocks(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the members whose responses to probes state another time than those of most members."""
     ages = {}
     for member in traffic.members:
@@ -94,10 +94,12 @@ def find_wrong_clocks(traffic: PeerTraffic) -> Iterator[Symptom]:
         if np.abs(behind_s).min() >= _CLOCK_LIMIT_S > np.ptp(behind_s):
             offset_s = typical_s[member] - usual_s
             side = "behind" if offset_s > 0 else "ahead of"
-            yield Symptom(Sign.CLOCK, traffic.period, each.cite(), member=member, delay_s=abs(offset_s), stated=side)
+            yield Observation(
+                Sign.CLOCK, traffic.period, each.cite(), member=member, delay_s=abs(offset_s), stated=side
+            )
 
 
-def find_held_messages(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_held_messages(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which raftmon's rules dropped, held or delayed messages. The monitor marks each of them."""
     for link, action in sorted({(each.link, each.action) for each in traffic.held_messages}):
         by_kind = {
@@ -106,7 +108,7 @@ def find_held_messages(traffic: PeerTraffic) -> Iterator[Symptom]:
         for run in Delays.merge(list(by_kind.values())).during(traffic.period).split(traffic.silence_s):
             if run.period.length_s >= STALL_S / 2:
                 kinds = enumerated(sorted(kind for kind, holds in by_kind.items() if holds.during(run.period)))
-                yield Symptom(
+                yield Observation(
                     Sign.HELD_MESSAGES,
                     run.period,
                     run.cite(),
@@ -117,14 +119,14 @@ def find_held_messages(traffic: PeerTraffic) -> Iterator[Symptom]:
                 )
 
 
-def find_logged_downtimes(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_logged_downtimes(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the downtimes in a run's log. A node that stays down, and that no peer misses, has left the cluster."""
     for halt in traffic.run.log.downtimes:
         period = traffic.to_period(halt.signalled_ns, halt.stop_ns).clip(traffic.period)
         if halt.node not in traffic.members or period.length_s <= 0:
             continue
         if halt.stop_ns is not None or _is_missed(traffic, halt.node, period):
-            yield Symptom(Sign.LOGGED_DOWNTIME, period, member=halt.node)
+            yield Observation(Sign.LOGGED_DOWNTIME, period, member=halt.node)
 
 
 def _is_missed(traffic: PeerTraffic, member: str, downtime: Interval) -> bool:
@@ -133,18 +135,18 @@ def _is_missed(traffic: PeerTraffic, member: str, downtime: Interval) -> bool:
     return any(sent.is_dial.any() for sent in received)
 
 
-def find_logged_pauses(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_logged_pauses(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the pauses in a run's log. If all members stand still, no packet shows them."""
     for halt in traffic.run.log.pauses:
         period = traffic.to_period(halt.start_ns, halt.stop_ns).clip(traffic.period)
         if halt.node in traffic.members and period.length_s >= STALL_S:
-            yield Symptom(Sign.LOGGED_PAUSE, period, member=halt.node)
+            yield Observation(Sign.LOGGED_PAUSE, period, member=halt.node)
 
 
-def find_sender_cuts(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_sender_cuts(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the cuts at the sender. They leave no packet to see."""
     for cut in traffic.run.log.sender_cuts:
         period = traffic.to_period(cut.start_ns, cut.stop_ns).clip(traffic.period)
         for link in traffic.links:
             if "->".join(link) in cut.links and period.length_s >= STALL_S / 2:
-                yield Symptom(Sign.LOGGED_CUT, period, link=link, is_directed=False)
+                yield Observation(Sign.LOGGED_CUT, period, link=link, is_directed=False)

@@ -12,8 +12,8 @@ import numpy as np
 from raftmon.driver.analysis.health.columns.series import Interval, merge_series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import Link
-from raftmon.driver.analysis.health.symptoms.silences import MIN_REFUSALS, find_exit, is_starting, select_delivered
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
+from raftmon.driver.analysis.health.observations.silences import MIN_REFUSALS, find_exit, is_starting, select_delivered
 from raftmon.driver.analysis.health.visibility.timing import (
     DRAIN_S,
     KEEPALIVE_S,
@@ -30,7 +30,6 @@ from raftmon.monitor.packets.view import RST, SYN
 _MIN_ATTEMPTS = 3
 _LOSSY_SHARE = 0.1  # of retransmissions. Such a link may lose several dials in a row
 _CERTAIN_DIALS = 30  # a link that delivers anything does not lose so many in a row
-_TLS_CLOSE_BYTES = (23, 24, 31)  # an encrypted alert, by version and cipher
 _STRAY = 5  # one among so many new connections may end differently from the others
 _REJECTIONS = """
     SELECT e.time_ns, e.packet AS last_packet, e.text, c.name, c.source_address, c.target_address
@@ -40,7 +39,7 @@ _ERRORS = {"cluster ID mismatch": Sign.CLUSTER_ID_ERROR, "removed": Sign.REMOVED
 """By the words in etcd's response. Its status is 412 for both a cluster ID and a version."""
 
 
-def find_refusals(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_refusals(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which the port of a running member refused a peer."""
     for link, sent in traffic.links.items():
         member = link[1]
@@ -56,11 +55,11 @@ def find_refusals(traffic: PeerTraffic) -> Iterator[Symptom]:
                 closed = find_exit(traffic, member, period) if is_brief else None
                 sign = Sign.SHUTS_DOWN if closed else Sign.REFUSES_WHILE_RUNNING
                 port = int(refused.port[0])
-                symptom = Symptom(sign, period, refused.cite(), member=member, peers=link[:1], port=port)
-                yield replace(symptom, link=None if closed else link, proof=(closed or alive).first_packet)
+                observation = Observation(sign, period, refused.cite(), member=member, peers=link[:1], port=port)
+                yield replace(observation, link=None if closed else link, proof=(closed or alive).first_packet)
 
 
-def find_filtered_ports(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_filtered_ports(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which a port did not respond, although other connections of the same hosts worked."""
     for (dialler, member), sent in traffic.links.items():
         dials = sent[sent.is_dial]
@@ -74,12 +73,12 @@ def find_filtered_ports(traffic: PeerTraffic) -> Iterator[Symptom]:
             if may_be_chance or not is_lasting:
                 continue  # the link loses the packets of other ports too
             if ignored.is_repeat.sum() >= 2 and working.count_ticks(STALL_S) >= max(2, ignored.period.length_s / 3):
-                yield Symptom(
+                yield Observation(
                     Sign.PORT_IGNORES, ignored.period, ignored.cite(), link=(dialler, member), port=int(ignored.port[0])
                 )
 
 
-def find_failing_dials(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_failing_dials(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the links on which many new connections failed, in whichever way."""
     for link, sent in traffic.links.items():
         dials = sent[sent.is_dial & sent.is_new & (sent.time_s < traffic.period.end_s - STALL_S)]
@@ -88,10 +87,10 @@ def find_failing_dials(traffic: PeerTraffic) -> Iterator[Symptom]:
             if life and life.period.start_s > run.period.end_s:
                 continue  # it has yet to start
             if run.count_ticks(STALL_S) >= RETRY_S and len(run) >= len(dials.during(run.period)) / _STRAY:
-                yield Symptom(Sign.DIALS_FAIL, run.period, run.cite(), link=link)
+                yield Observation(Sign.DIALS_FAIL, run.period, run.cite(), link=link)
 
 
-def find_resets(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_resets(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which open connections between two running members were reset again and again."""
     for link in traffic.links:
         if link > link[::-1]:
@@ -106,7 +105,7 @@ def find_resets(traffic: PeerTraffic) -> Iterator[Symptom]:
             if closed >= max(_STRAY * len(run), 2 * run.period.length_s):
                 continue
             if run.count_ticks(STALL_S) >= _MIN_ATTEMPTS and run.period.length_s >= KEEPALIVE_S:
-                yield Symptom(Sign.RESETS, run.period, run.cite(), link=link, is_directed=False)
+                yield Observation(Sign.RESETS, run.period, run.cite(), link=link, is_directed=False)
 
 
 def _select_aborts(traffic: PeerTraffic, link: Link) -> Segments:
@@ -134,12 +133,12 @@ def _select_aborts(traffic: PeerTraffic, link: Link) -> Segments:
             abandoned = np.append(abandoned, older_flows)
 
     # So does one that closes a connection of TLS while the peer's farewell is unread.
-    farewells = [each.flow[np.isin(each.size, _TLS_CLOSE_BYTES) & (each.content > 0)] // 2 for each in (sent, received)]
+    farewells = [each.flow[each.is_tls_farewell] // 2 for each in (sent, received)]
     is_orderly = np.isin(resets.flow // 2, np.concatenate(farewells))
     return resets[~is_down & ~is_orderly & ~np.isin(resets.flow, abandoned)]
 
 
-def find_rejections(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_rejections(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which a member answered a peer's requests with an error."""
     rejections: dict[tuple[str, str, str], list[sqlite3.Row]] = defaultdict(list)
     for row in traffic.database.execute(_REJECTIONS):
@@ -155,4 +154,4 @@ def find_rejections(traffic: PeerTraffic) -> Iterator[Symptom]:
             if sign is Sign.OTHER_ERROR and run.count_ticks(STALL_S) < RETRY_S:
                 continue  # members learn of a new peer at different times
             member = dialler if sign is Sign.REMOVED_ERROR else ""
-            yield Symptom(sign, run.period, run.cite(), member=member, link=(dialler, listener), stated=text)
+            yield Observation(sign, run.period, run.cite(), member=member, link=(dialler, listener), stated=text)

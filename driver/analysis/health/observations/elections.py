@@ -7,12 +7,9 @@ from collections.abc import Iterator
 import numpy as np
 
 from raftmon.driver.analysis.health.columns.series import MEDIAN, Citation, Interval, Series, merge_series, quantile
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
-from raftmon.driver.analysis.health.visibility.rhythm import Rhythm, measure_interval_s
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
+from raftmon.driver.analysis.health.visibility.rhythm import measure_interval_s
 from raftmon.driver.analysis.health.visibility.timing import (
-    HANDOVER_SHARE,
-    KEEPALIVE_S,
-    MOMENT_S,
     PROMPT_S,
     RETRY_S,
     STALL_S,
@@ -25,14 +22,11 @@ _CAMPAIGNS_WITHIN_S = 30.0
 _MISSED_CAMPAIGNS = 2.5  # a random timeout varies by a factor of two, so a longer pause ends a series
 _ALONE_SHARE = 0.8  # of all requests for votes
 _PUNCTUAL_BEATS = 1.2  # the longest time between two punctual heartbeats, in intervals
-_RARE_HEARTBEAT_S = 0.95  # the default election timeout, less the error of the measurement
 _FAILOVER_BEATS = 25  # an election timeout is 10 to 20 heartbeats
-_REDIALS_PER_S = 10  # at least. etcd dials each of two failed streams every 100 ms
-_EVEN_DIALS_PER_S = 0.7  # less than one heartbeat per second
 _TRANSFER_CONTEXT = b"CampaignTransfer"
 
 
-def find_repeated_elections(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_repeated_elections(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the members that campaigned again and again. The split votes of a failover do not count."""
     requests = [row for row in traffic.select_campaigns() if row["context"] != _TRANSFER_CONTEXT]
     everyone = traffic.to_series(requests)
@@ -49,9 +43,9 @@ def find_repeated_elections(traffic: PeerTraffic) -> Iterator[Symptom]:
             is_alone = len(sent.during(period)) >= _ALONE_SHARE * len(everyone.during(period))
             evidence = sent.during(period.widen(PROMPT_S)).cite()
             if len(opposed) >= _MIN_CAMPAIGNS:
-                yield Symptom(Sign.CAMPAIGNS_AGAINST_LEADER, period, evidence, member=member, peers=(opposed[0],))
+                yield Observation(Sign.CAMPAIGNS_AGAINST_LEADER, period, evidence, member=member, peers=(opposed[0],))
             elif (is_alone and rounds > _MIN_CAMPAIGNS) or rounds >= 2 * _MIN_CAMPAIGNS:
-                yield Symptom(Sign.CAMPAIGNS, period, evidence, member=member)
+                yield Observation(Sign.CAMPAIGNS, period, evidence, member=member)
 
 
 def _split_campaigns(traffic: PeerTraffic, member: str, requests: Series) -> Iterator[Series]:
@@ -69,17 +63,14 @@ def _split_campaigns(traffic: PeerTraffic, member: str, requests: Series) -> Ite
     return campaigns.split(pause_s, merge_series(last_requests))
 
 
-def find_rare_heartbeats(traffic: PeerTraffic) -> Iterator[Symptom]:
-    """Yield a heartbeat interval that reaches etcd's default election timeout."""
-    if traffic.beat_s >= _RARE_HEARTBEAT_S:
-        yield Symptom(Sign.RARE_HEARTBEATS, traffic.period, usual_s=traffic.beat_s)
-
-
-def find_short_timeouts(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_short_timeouts(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the followers that asked for votes between two punctual heartbeats."""
+    requests = [row for row in traffic.select_campaigns() if row["context"] != _TRANSFER_CONTEXT]
     for rhythm in traffic.rhythms:
         interval_s = measure_interval_s(rhythm.beats)
-        if interval_s is None or not (campaigns := _select_campaigns(traffic, rhythm, interval_s)):
+        link = (rhythm.follower, rhythm.leader)
+        campaigns = traffic.to_series([row for row in requests if (row["source"], row["target"]) == link])
+        if interval_s is None or not campaigns:
             continue
         before_s = rhythm.beats.find_previous_s(campaigns.time_s)
         after_s = rhythm.beats.find_next_s(campaigns.time_s)
@@ -89,7 +80,7 @@ def find_short_timeouts(traffic: PeerTraffic) -> Iterator[Symptom]:
         is_early |= np.isinf(before_s) & (after_s - traffic.period.start_s < interval_s) & (interval_s >= STALL_S)
         if (early := campaigns[is_early]) and (interval_s >= STALL_S / 2 or len(early) >= _MIN_CAMPAIGNS):
             period = rhythm.requests.period.join(early.period)
-            yield Symptom(
+            yield Observation(
                 Sign.CAMPAIGNS_BETWEEN_HEARTBEATS,
                 period,
                 early.cite(),
@@ -99,23 +90,7 @@ def find_short_timeouts(traffic: PeerTraffic) -> Iterator[Symptom]:
             )
 
 
-def _select_campaigns(traffic: PeerTraffic, rhythm: Rhythm, interval_s: float) -> Series:
-    """Return a follower's requests for votes. Under TLS, these are its messages that follow and precede a silence."""
-    if traffic.replications:
-        rows = traffic.select_campaigns()
-        link = (rhythm.follower, rhythm.leader)
-        return traffic.to_series(
-            [row for row in rows if (row["source"], row["target"]) == link and row["context"] != _TRANSFER_CONTEXT]
-        )
-
-    sent = rhythm.replies
-    quiet_s = sent.time_s - merge_series((sent, rhythm.requests)).find_previous_s(sent.time_s)
-    is_alone = quiet_s > HANDOVER_SHARE * STALL_S
-    is_ignored = rhythm.requests.find_next_s(sent.time_s) - sent.time_s > MOMENT_S / 2
-    return sent[is_alone & is_ignored & (interval_s >= STALL_S)]
-
-
-def find_failed_transfers(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_failed_transfers(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the leadership transfers after which the chosen member did not lead."""
     for message in traffic.select_messages("MsgTimeoutNow", "MsgTransferLeader"):
         is_order = message["kind"] == "MsgTimeoutNow"
@@ -136,21 +111,23 @@ def find_failed_transfers(traffic: PeerTraffic) -> Iterator[Symptom]:
 
         votes = [row for row in traffic.select_messages("MsgVote", during=period) if row["source"] == member]
         sign = Sign.TRANSFER_LOST if votes else Sign.TRANSFER_IGNORED
-        yield Symptom(
+        yield Observation(
             sign, period, Citation(message["last_packet"]), member=member, peers=(leader,), stated=message["kind"]
         )
 
 
-def find_missing_leaders(traffic: PeerTraffic) -> Iterator[Symptom]:
+def find_missing_leaders(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods, longer than a failover, without a leader. One member's capture speaks only for that member."""
-    for gap in traffic.list_vacancies(max(KEEPALIVE_S, _FAILOVER_BEATS * traffic.beat_s)):
+    if not (traffic.rhythms or any(traffic.streams.values()) or traffic.select_campaigns()):
+        return  # Raft may use other connections, such as those of a second peer URL
+    for gap in traffic.list_vacancies(max(traffic.silence_s, min(_FAILOVER_BEATS * traffic.beat_s, START_S))):
         if _is_first_election(traffic, gap):
             continue
         if here := traffic.capture_point:
-            candidates = {*_list_lasting_candidates(traffic, gap), *_list_leaderless_diallers(traffic, here, gap)}
-            yield Symptom(Sign.NO_LEADER_HERE, gap, member=here, others=tuple(sorted(candidates - {here})))
+            candidates = set(_list_lasting_candidates(traffic, gap))
+            yield Observation(Sign.NO_LEADER_HERE, gap, member=here, others=tuple(sorted(candidates - {here})))
         else:
-            yield Symptom(Sign.NO_LEADER, gap, member=traffic.members[0], others=tuple(traffic.members[1:]))
+            yield Observation(Sign.NO_LEADER, gap, member=traffic.members[0], others=tuple(traffic.members[1:]))
 
 
 def _list_lasting_candidates(traffic: PeerTraffic, gap: Interval) -> Iterator[str]:
@@ -160,14 +137,6 @@ def _list_lasting_candidates(traffic: PeerTraffic, gap: Interval) -> Iterator[st
         own = traffic.to_series([row for row in requests if row["source"] == member])
         if own.count_ticks(STALL_S) >= _MIN_CAMPAIGNS and own.period.length_s > gap.length_s / 2:
             yield member
-
-
-def _list_leaderless_diallers(traffic: PeerTraffic, here: str, gap: Interval) -> list[str]:
-    """Return all peers if they redial a member equally often. A leader would also dial for each heartbeat."""
-    received = {link[0]: sent.during(gap) for link, sent in traffic.links.items() if link[1] == here}
-    rates = [np.count_nonzero(sent.is_dial & sent.is_new) / gap.length_s for sent in received.values()]
-    is_even = len(rates) > 1 and min(rates) >= _REDIALS_PER_S and np.ptp(rates) < _EVEN_DIALS_PER_S
-    return list(received) if is_even and traffic.is_etcd else []
 
 
 def _is_first_election(traffic: PeerTraffic, gap: Interval) -> bool:

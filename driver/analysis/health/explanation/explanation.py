@@ -1,4 +1,4 @@
-"""The result of step 4: a symptom with its cause and its member."""
+"""The result of step 4: an observation with its cause and its member."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from typing import Generic, TypeVar
 
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.columns.series import Interval
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.quantities import enumerate_nodes
 from raftmon.driver.storage.fault_record import FaultRecord
 
-_Record = TypeVar("_Record", Symptom, "Trouble")
+_Record = TypeVar("_Record", Observation, "Explanation")
 _BUCKET_S = 30.0
 _OF_A_PATH = (
     Cause.SLOW_LINK,
@@ -30,8 +30,8 @@ _OF_A_PATH = (
 )
 
 
-class TroubleOrigin(Enum):
-    """Who may be behind a trouble."""
+class Origin(Enum):
+    """Who may be behind a problem."""
 
     CLUSTER = auto()  # nothing points to raftmon
     INJECTION = auto()
@@ -40,16 +40,16 @@ class TroubleOrigin(Enum):
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
-class Trouble:
-    """One cause on one or more members. ``symptom`` is the clearest of those that it produced."""
+class Explanation:
+    """The possible causes of one problem of some members. ``observation`` is the clearest that it produced."""
 
     causes: tuple[Cause, ...]  # that the recording leaves possible, the likeliest first
     members: tuple[str, ...]
     period: Interval
-    symptom: Symptom
-    peers: tuple[str, ...] = ()  # the other ends of all links with this trouble
+    observation: Observation
+    peers: tuple[str, ...] = ()  # the other ends of all links with this problem
     injections: tuple[FaultRecord, ...] = ()
-    origin: TroubleOrigin = TroubleOrigin.CLUSTER
+    origin: Origin = Origin.CLUSTER
     is_logged: bool = False  # ``period`` is exact
     ignored_leader: str = ""  # that got no reply from the member during ``period``
     episodes: int = 1
@@ -68,7 +68,7 @@ class Trouble:
     @property
     def silences(self) -> bool:
         """Whether its members cannot vote on its links meanwhile. A link that loses only some packets lets them."""
-        return self.cause.traits.silences and not 0 < self.symptom.loss < 1
+        return self.cause.traits.silences and not 0 < self.observation.loss < 1
 
     def is_of_own_links(self, traffic: PeerTraffic) -> bool:
         """Whether it lies on links of the capturing member. Either end of those may be at fault."""
@@ -80,13 +80,13 @@ class Trouble:
             member, *peers = map(traffic.shorten, (self.member, *self.peers))
             if len(peers) == 1:
                 return [f"the link between {enumerate_nodes((member, *peers))}"]
-            if self.symptom.sign is not Sign.NOTHING_LEAVES:
+            if self.observation.sign is not Sign.NOTHING_LEAVES:
                 return [f"the links of {member} with {enumerate_nodes(peers)}"]
         return list(map(traffic.shorten, self.members))
 
 
 class ByTime(Generic[_Record]):
-    """Finds the symptoms or troubles near a period, so that a long recording takes no quadratic time."""
+    """Finds the observations or problems near a period, so that a long recording takes no quadratic time."""
 
     def __init__(self, records: Iterable[_Record] = ()) -> None:
         self._buckets: dict[int, list[_Record]] = defaultdict(list)

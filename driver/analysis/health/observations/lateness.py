@@ -1,4 +1,4 @@
-"""Groups the waits into symptoms. All limits on how late a member may be are here."""
+"""Groups the waits into observations. All limits on how late a member may be are here."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import numpy as np
 
 from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.members.roster import Link
-from raftmon.driver.analysis.health.symptoms.holdups import list_waits
-from raftmon.driver.analysis.health.symptoms.lag import classify_lag
-from raftmon.driver.analysis.health.symptoms.symptom import Sign, Symptom
-from raftmon.driver.analysis.health.symptoms.waits import Awaited, Holdup, Waits
+from raftmon.driver.analysis.health.observations.holdups import list_waits
+from raftmon.driver.analysis.health.observations.lag import classify_lag
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
+from raftmon.driver.analysis.health.observations.waits import Awaited, Holdup, Waits
 from raftmon.driver.analysis.health.visibility.timing import (
     BURST_S,
     DRAIN_S,
@@ -27,7 +27,7 @@ from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 
 class _Stalls(NamedTuple):
-    """A trouble: so many waits of this length, each soon after the last, which fill this share of the time."""
+    """A problem: so many waits of this length, each soon after the last, which fill this share of the time."""
 
     least_s: float
     times: int
@@ -37,7 +37,7 @@ class _Stalls(NamedTuple):
 
 
 class _Slowness(NamedTuple):
-    """A trouble: this share of one kind of waits has this length. Load delays only some."""
+    """A problem: this share of one kind of waits has this length. Load delays only some."""
 
     awaited: tuple[Awaited, ...]
     least_s: float
@@ -46,11 +46,11 @@ class _Slowness(NamedTuple):
     must_stand_out: bool = False  # a busy host delays all its members that much
 
 
-_WRITES = (Awaited.ACK, Awaited.COMMIT)
+_WRITES = (Awaited.ACK, Awaited.SYNC)
 _RESPONSES = (Awaited.REPLY, Awaited.ANSWER)
 _STALLS = (
     # A CPU limit stalls a leader for less than its period of 100 ms, so that no heartbeat is missing.
-    _Stalls(0.04, times=20, within_s=STALL_S, share=0.35, awaited=(Awaited.COMMIT, Awaited.ANSWER)),
+    _Stalls(0.04, times=20, within_s=STALL_S, share=0.35, awaited=(Awaited.SYNC, Awaited.ANSWER)),
     _Stalls(0.1, times=10, within_s=RETRY_S, share=0.15),
     _Stalls(0.15, times=6, within_s=RETRY_S, share=0.15),
     _Stalls(0.45, times=3),
@@ -67,11 +67,11 @@ _SLOW_IF_DECODED = (
 )
 _CONTRAST = 3  # healthy members differ by a smaller factor
 _MIN_VOTES = 2
-_MOST_MISSING = 3  # slow waits that were to be expected among fast ones in a row
+_MAX_MISSING = 3  # slow waits that were to be expected among fast ones in a row
 
 
-def find_late_members(traffic: PeerTraffic) -> Iterator[Symptom]:
-    """Yield the groups of waits that are troubles, and all noticeable waits as notes."""
+def find_late_members(traffic: PeerTraffic) -> Iterator[Observation]:
+    """Yield the groups of waits that are problems, and all noticeable waits as notes."""
     everyone = list_waits(traffic)
     for member, waits in everyone.items():
         stalls = waits[waits.awaited != Awaited.ACK]  # a member that lags acknowledges late, but it keeps replying
@@ -79,10 +79,10 @@ def find_late_members(traffic: PeerTraffic) -> Iterator[Symptom]:
         for number, peer in enumerate(traffic.members):
             yield from _find_other_waits(traffic, (peer, member), stalls[stalls.peer == number])
         if noticeable := stalls[stalls.delay_s >= PROMPT_S]:
-            yield Symptom(Sign.STRAY_WAITS, noticeable.span, member=member, waits=noticeable)
+            yield Observation(Sign.STRAY_WAITS, noticeable.span, member=member, waits=noticeable)
 
 
-def _find_own_waits(traffic: PeerTraffic, member: str, everyone: Mapping[str, Waits]) -> Iterator[Symptom]:
+def _find_own_waits(traffic: PeerTraffic, member: str, everyone: Mapping[str, Waits]) -> Iterator[Observation]:
     """Yield the groups of waits for a member's disk or process."""
     waits = everyone[member]
     own = waits[waits.is_own]
@@ -93,32 +93,36 @@ def _find_own_waits(traffic: PeerTraffic, member: str, everyone: Mapping[str, Wa
                 late = Waits.merge([late, slow])
 
     for group in late.drop_repeats().split(RELAPSE_S):
-        symptom = Symptom(Sign.BRIEF_SILENCE, group.span, group.cite(), member=member, waits=group)
+        observation = Observation(Sign.BRIEF_SILENCE, group.span, group.cite(), member=member, waits=group)
         life = traffic.signs_of_life[member].during(group.span.widen(-DRAIN_S))
-        if len(group) == 1 and not life:
+        if np.all(group.awaited == Awaited.COMMIT):
+            yield replace(observation, sign=Sign.COMMITS_STOP, delay_s=float(group.delay_s.max()))
+        elif len(group) == 1 and not life:
             resumed = traffic.requests[member].during(Interval(group.span.end_s, group.span.end_s).widen(DRAIN_S))
             if resumed or not (group.has_led and traffic.capture_point):  # else it may only have resigned
-                yield symptom
+                yield observation
         elif len(group) == 1 and group.holdup[0] == Holdup.DISK:
             sign = Sign.LEADER_STOPS if group.has_led else Sign.FOLLOWER_STOPS
-            yield replace(symptom, sign=sign, proof=life.first_packet)
+            yield replace(observation, sign=sign, proof=life.first_packet)
         else:
-            yield replace(symptom, sign=_vote(group, waits.during(group.span)), delay_s=group.median_s)
+            yield replace(observation, sign=_vote(group, waits.during(group.span)), delay_s=group.median_s)
 
 
-def _find_other_waits(traffic: PeerTraffic, link: Link, waits: Waits) -> Iterator[Symptom]:
+def _find_other_waits(traffic: PeerTraffic, link: Link, waits: Waits) -> Iterator[Observation]:
     """Yield the waits that were not up to the member. Step 4 drops those whose cause another detector has found."""
-    waits = waits[np.isin(waits.awaited, (Awaited.REPLY, Awaited.HEARTBEAT))]
+    waits = waits[np.isin(waits.awaited, (Awaited.REPLY, Awaited.HEARTBEAT) if traffic.is_etcd else Awaited.REPLY)]
     for group in _select_stalls(waits[waits.holdup == Holdup.NETWORK]).split(RELAPSE_S):
-        symptom = Symptom(Sign.LATE_DELIVERIES, group.span, group.cite(), link=link, is_directed=False, waits=group)
-        yield replace(symptom, delay_s=group.median_s)
+        observation = Observation(
+            Sign.LATE_DELIVERIES, group.span, group.cite(), link=link, is_directed=False, waits=group
+        )
+        yield replace(observation, delay_s=group.median_s)
 
     for wait in waits[(waits.holdup == Holdup.OTHER) & (waits.delay_s >= traffic.silence_s)].split(0):
         yield from classify_lag(traffic, Sign.NO_MESSAGES, link, wait.span, wait)
 
 
 def _select_stalls(waits: Waits) -> Waits:
-    """Return the waits that are a trouble by one of ``_STALLS``."""
+    """Return the waits that are a problem by one of ``_STALLS``."""
     runs = [waits[:0]]
     for limit in _STALLS:
         is_long = (waits.delay_s >= limit.least_s) & np.isin(waits.awaited, limit.awaited)
@@ -139,7 +143,7 @@ def _select_slowness(waits: Waits, limit: _Slowness) -> Iterator[Waits]:
     is_slow = waits.is_own & (waits.delay_s >= limit.least_s)
     rows = np.arange(len(waits))
     fast_in_a_row = rows - np.maximum.accumulate(np.where(is_slow, rows, -1))
-    for slow in waits[is_slow].split(RELAPSE_S, waits[fast_in_a_row * limit.share > _MOST_MISSING]):
+    for slow in waits[is_slow].split(RELAPSE_S, waits[fast_in_a_row * limit.share > _MAX_MISSING]):
         is_lasting = slow.span.length_s >= 2 * STALL_S and slow.drop_repeats().count_ticks() >= limit.times
         if is_lasting and len(slow) >= limit.share * len(waits.during(slow.period)):
             yield slow

@@ -1,0 +1,146 @@
+"""``operators/`` has tcpdump's captures on one member of plain clusters. Member mK is 10.9.K.2."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from raftmon.driver.analysis.health.observations import detectors, lateness
+from raftmon.driver.cli import main
+from raftmon.monitor.packets.capture_reader import read_capture
+
+pytestmark = pytest.mark.slow
+OPERATORS = Path(__file__).with_name("operators")
+
+
+def name_members(size, address="10.9.{0}.2"):
+    return [f"--node=m{number}={address.format(number)}" for number in range(1, size + 1)]
+
+
+@pytest.fixture
+def explain(explain_json, copy_capture):
+    def run(name, size=3, address="10.9.{0}.2", *, keep=None):
+        """``keep`` selects packets by their second and their two members' numbers."""
+        capture = OPERATORS / f"{name}.pcap.gz"
+        if keep:
+            zero_ns = next(read_capture(capture)).time_ns
+            is_kept = lambda each: keep((each.time_ns - zero_ns) / 1e9, {each.data[14], each.data[18]})  # noqa: E731
+            capture = copy_capture(capture, lambda packet: [packet.data] * is_kept(packet))
+        return explain_json(capture, *name_members(size, address))
+
+    return run
+
+
+def list_causes(diagnosis):
+    return {each["member"]: each["cause"] for each in diagnosis["findings"]}
+
+
+@pytest.mark.parametrize(
+    ("name", "size", "causes", "leaderless_ms"),
+    [
+        # The host of m3 is off. At 4 s, m4 is added, and never joins. m1 steps down at 5.7 s.
+        ("quorum-lost-tls", 4, {"m3": "unreachable", "m4": "dead"}, 22_000),
+        # The hosts of m3, m4 and m5 go off at 3.6 s. m1 steps down at 5.6 s.
+        ("three-of-five-off-tls", 5, dict.fromkeys(("m3", "m4", "m5"), "unreachable"), 10_000),
+    ],
+)
+def test_under_tls_a_leader_that_lost_its_majority_neither_leads_nor_is_blamed(
+    name, size, causes, leaderless_ms, explain
+):
+    diagnosis = explain(name, size)
+    assert (diagnosis["condition"], diagnosis["leader"], diagnosis["probable_leader"]) == ("degraded", None, None)
+    assert "m1 reached no majority from 5." in diagnosis["headline"]
+    assert list_causes(diagnosis) == causes
+    assert [each["ms"] for each in diagnosis["incidents"]] == [pytest.approx(leaderless_ms, abs=300)]
+
+
+def test_a_follower_does_not_blame_the_disk_of_a_leader_that_stepped_down(explain):
+    """Only the link between m1 and m2 is left, so the capture does not show that m1 had lost its majority."""
+    diagnosis = explain("quorum-lost-tls", 0, keep=lambda _, ends: ends == {1, 2})
+    assert set(list_causes(diagnosis).values()) == {"no-leader"}
+
+
+def test_a_leader_whose_commit_index_stands_still_has_stalled(explain):
+    """On the leader of nats-server. From 3.5 s on, each write to its disk takes 2 s."""
+    (finding,) = explain("nats-slow-leader-disk")["findings"]
+    assert (finding["member"], finding["ongoing"]) == ("m1", True)
+    assert [each["cause"] for each in finding["possible_causes"]] == ["slow-leader-disk", "slow-process"]
+    assert "the commit index stands still" in finding["observed"]
+
+
+def test_without_progress_only_etcd_is_healthy(explain):
+    """On Consul's leader m3, whose syncs hang from 3.6 s on. Its heartbeats go on."""
+    frozen = explain("consul-frozen-leader-disk")
+    assert (frozen["condition"], frozen["findings"]) == ("unknown", [])
+    assert "no entry was committed for 14.3 s" in frozen["headline"]
+    assert explain("consul-frozen-leader-disk", keep=lambda second, _: second < 3.5)["condition"] == "healthy"
+
+
+def test_examined_has_only_the_checks_that_ran_for_each_member(explain, monkeypatch):
+    examined = explain("consul-frozen-leader-disk")["examined"]
+    assert examined.endswith("m1 and m2 for lag and slow writes; m3 for missed heartbeats and stalled commits")
+    monkeypatch.delitem(detectors.DETECTORS, lateness.find_late_members)
+    assert explain("consul-frozen-leader-disk")["examined"].endswith("elections; m1 and m2 for lag")
+
+
+@pytest.mark.parametrize("address", ["10.9.{0}.2", "10.9.{0}.2:6222"])
+def test_given_names_replace_those_that_nats_states(address, explain, capsys):
+    diagnosis = explain("nats-healthy", 3, address)
+    assert (diagnosis["condition"], diagnosis["members"], diagnosis["leader"]) == ("healthy", ["m1", "m2", "m3"], "m1")
+
+    assert main(["messages", str(OPERATORS / "nats-healthy.pcap.gz"), "--format=json", *name_members(3, address)]) == 0
+    messages = json.loads(capsys.readouterr().out)
+    assert {each[end] for each in messages for end in ("from", "to")} == {"m1", "m2", "m3"}
+
+
+def test_peers_that_close_their_ends_in_response_are_not_dead(explain):
+    """On the leader m1. It gets SIGTERM at 3.6 s, hands over to m3, and is started again 5 s later."""
+    diagnosis = explain("leader-restarted")
+    assert (diagnosis["condition"], list_causes(diagnosis)) == ("degraded", {"m1": "dead"})
+    assert diagnosis["facts"][1]["text"] == "m2: follower until 3.6 s (later not visible from here), heard to the end."
+
+
+@pytest.mark.parametrize("length_s", [20, 9], ids=["restarted", "the capture ends with the crash"])
+def test_peers_that_hang_up_first_are_dead(length_s, explain):
+    """On m1. All three get SIGKILL at 3.65 s, and m1 is the last. They are started again at 10 s."""
+    diagnosis = explain("all-crashed", keep=lambda second, _: second < length_s)
+    assert (diagnosis["condition"], list_causes(diagnosis)) == ("no-quorum", dict.fromkeys(("m1", "m2", "m3"), "dead"))
+    assert (diagnosis["leader"] is None) == (length_s == 9)
+
+
+def test_the_advice_has_the_address_that_fails(explain):
+    """On m3. Each member has two peer URLs. From 4.7 s on, 10.8.1.2 is cut off, and 10.9.1.2 goes on answering."""
+    (finding,) = explain("two-networks", 3, "10.8.{0}.2,10.9.{0}.2")["findings"]
+    assert "no packet of 10.8.1.2 reaches m3" in finding["observed"]
+    assert "`ping -c 3 10.8.1.2`" in finding["advice"]
+    assert [each["member"] for each in explain("two-networks", 0)["findings"]] == ["10.8.1.2"]
+
+
+def test_keepalives_are_no_heartbeats_and_a_rhythm_only_suggests_a_leader(explain):
+    """On m3, with TLS. m3 is down from 4 s to 9 s, and m2 from 15 s to 20 s. At the end, m1 hands over to m3."""
+    diagnosis = explain("follower-restarted-tls")
+    assert (diagnosis["heartbeat_s"], diagnosis["leader"], diagnosis["probable_leader"]) == (0.1, None, "m3")
+    assert "m3 seems to lead" in diagnosis["headline"]
+    assert {each["role"] for each in diagnosis["facts"]} == {None}
+
+
+def test_a_member_is_not_down_before_it_was_added(explain):
+    """On the leader m1. The host of m3 is off. m4 is added at 3.7 s, which costs the quorum, and never starts."""
+    diagnosis = explain("member-added", 4)
+    assert [each["start_s"] for each in diagnosis["findings"]] == pytest.approx([0, 3.7], abs=0.1)
+    assert "Added at 3.7 s, and has not joined." in diagnosis["facts"][3]["text"]
+
+
+def test_each_possible_cause_is_printed_below_the_observation_with_its_check(capsys):
+    assert main(["explain", str(OPERATORS / "member-added.pcap.gz"), *name_members(4)]) == 0
+    finding = next(part for part in capsys.readouterr().out.split("\n\n") if part.startswith("m4 sent nothing"))
+    labels = [line.split(":")[0].strip() for line in finding.splitlines()[1:] if ": " in line[:20]]
+    assert labels == ["time", "seen", "likeliest cause", "next", "or", "next"]
+
+
+def test_one_link_says_nothing_about_the_quorum(explain_json, copy_capture):
+    """Consul's follower n2 talks only to its leader n3, which exits at 14 s. n1 may take over out of sight."""
+    source = Path(__file__).parents[3] / "bench/diagnosis/generated/data/918/n2.pcap.zst"
+    capture = copy_capture(source, lambda packet: [packet.data] * (1 not in (packet.data[14], packet.data[18])))
+    diagnosis = explain_json(capture)
+    assert (diagnosis["condition"], diagnosis["incidents"]) == ("degraded", [])
