@@ -308,7 +308,7 @@ def test_what_is_not_listed_is_left_out_and_the_rest_is_read(private_run, tmp_pa
 def test_a_fact_that_is_not_listed_leaves_the_verdict_as_it_is(private_run, monkeypatch):
     crash = ExitRow("n1", "n1", 1, 2, ExitKind.BY_ITSELF, 0.0, stayed_down=False)
     facts = {"running": ["n1", "n2", "n3"], "exits": [msgspec.to_builtins(crash)], "settled_checks": []}
-    private_run.save(RESULTS, private_run.read(RESULTS) | facts)
+    private_run.save(RESULTS, private_run.read(RESULTS) | facts | {"final_check": None})  # or its format waives a check
     save_results(private_run, judge(Recording(private_run)))
     assert Recording(private_run).results.valid is Valid.NO
 
