@@ -7,6 +7,7 @@ from pathlib import Path
 from urllib.parse import quote, quote_plus
 
 from raftmon.adapters.etcd.adapter import EtcdAdapter
+from raftmon.adapters.hooks import ASKS_FOR_CREDENTIALS
 from raftmon.systems import Definite, Indefinite
 
 _SERVED_WRITES = 2
@@ -29,6 +30,10 @@ class LeakySystem(EtcdAdapter):
         client.write = self._refuse_later(client.write)
         client.cas = self._refuse_later(client.cas)
         return client
+
+    def find_waiver(self, node, error, timeout_s):
+        """Without this, the final check of each run would wait for a write for a minute or more."""
+        return ASKS_FOR_CREDENTIALS
 
     def _refuse_later(self, operation):
         def call(*arguments, **options):
