@@ -16,9 +16,9 @@ _SIGNS: dict[tuple[Cause, ...], tuple[Sign, ...]] = {
     (Cause.REFUSED,): (Sign.REFUSES_WHILE_RUNNING, Sign.PORT_IGNORES, Sign.NEVER_RESPONDS),
     (Cause.RESET,): (Sign.RESETS,),
     (Cause.UNREACHABLE,): (Sign.NO_ROUTE, Sign.LOGGED_CUT),
-    (Cause.UNREACHABLE, Cause.REFUSED): (Sign.BLACKOUT, Sign.UNHEARD),
+    (Cause.UNREACHABLE, Cause.REFUSED): (Sign.BLACKOUT,),
     (Cause.UNREACHABLE, Cause.ONE_WAY_LOSS, Cause.REFUSED): (
-        Sign.NOTHING_LEAVES, Sign.PEER_UNHEARD, Sign.ALL_PEERS_UNHEARD),
+        Sign.NOTHING_LEAVES, Sign.PEER_UNHEARD, Sign.ALL_PEERS_UNHEARD, Sign.UNHEARD),
     (Cause.ONE_WAY_LOSS,): (Sign.BLACKOUT_ONE_WAY, Sign.LOSS_ONE_WAY),
     (Cause.PACKET_LOSS,): (Sign.LOSS,),
     (Cause.PACKET_LOSS, Cause.SLOW_LINK): (Sign.LOSS_OR_REORDERING,),
@@ -75,6 +75,8 @@ def list_look_alikes(traffic: PeerTraffic, observation: Observation, cause: Caus
         yield Cause.SLOW_LEADER_DISK if has_led else Cause.SLOW_DISK
     if cause in (Cause.SLOW_DISK, Cause.SLOW_LEADER_DISK) and not traffic.is_etcd:
         yield Cause.SLOW_PROCESS
+    if observation.sign is Sign.BLACKOUT and not traffic.is_from_monitor:  # the peer may have had nothing new to send
+        yield Cause.ONE_WAY_LOSS
 
     own = [sent.during(observation.period) for link, sent in traffic.links.items() if link[0] == observation.member]
     if cause is Cause.PAUSED and any(sent.missing_bytes.any() for sent in own):  # it wrote, but that did not arrive

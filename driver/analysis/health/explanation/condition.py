@@ -14,8 +14,10 @@ from raftmon.driver.analysis.health.explanation.explanation import Explanation
 from raftmon.driver.analysis.health.explanation.incidents import find_incidents
 from raftmon.driver.analysis.health.explanation.repeats import find_repeats
 from raftmon.driver.analysis.health.explanation.steps import explain_observations
+from raftmon.driver.analysis.health.observations.elections import find_lasting_campaigns
 from raftmon.driver.analysis.health.observations.membership import LEAVING, end_at_removals
 from raftmon.driver.analysis.health.observations.observation import EXITS, SILENCES, Observation, Sign
+from raftmon.driver.analysis.health.observations.waits import select_uncommitted
 from raftmon.driver.analysis.health.record import ClusterHealth
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
@@ -23,13 +25,12 @@ from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.incidents import Incident, PhaseKind
 from raftmon.setup.util.numeric_order import sort_numerically
 
-_USUAL_SIZE = 3  # at least. A follower's capture may show only itself and its leader
-
 
 class LostQuorum(NamedTuple):
-    """A period without a leader. ``left`` members are not known to be silent."""
+    """A period without a leader. ``left`` of ``size`` members are not known to be silent."""
 
     period: Interval
+    size: int
     left: int | None  # None if only an incident shows the loss
 
 
@@ -77,18 +78,17 @@ def assess(traffic: PeerTraffic, observations: list[Observation]) -> Assessment:
     absent = {each.member for each in observations if each.sign is Sign.ABSENT}
     members = sort_numerically(set(map(traffic.shorten, {*traffic.members, *absent} - former)))
 
-    size = max(len({*members, *traffic.absent}), 0 if traffic.shows_all_links else _USUAL_SIZE)
-    lasting = [each for each in observations if each.sign in SILENCES and each.period.end_s >= traffic.period.end_s]
-    leader = None if traffic.last_leader in {*gone, *(each.member for each in lasting)} else traffic.last_leader
-    lost_quorum = max(
-        _list_lost_quorums(traffic, observations, size), key=lambda each: each.period.length_s, default=None
-    )
+    size = len({*members, *traffic.absent})
+    leader = _find_last_leader(traffic, observations, gone)
+    losses = _list_lost_quorums(traffic, observations, size) if traffic.shows_all_members else ()
+    minorities = _list_minorities(traffic, observations, size) if traffic.shows_all_members else ()
+    lost_quorum = max(losses, key=lambda each: each.period.length_s, default=None)
     incidents = traffic.run.incidents
     if incidents is None:
         incidents = find_incidents(traffic, explanations, has_lost_quorum=lost_quorum is not None)
     split = (each for each in incidents if each.measure_ms(PhaseKind.NO_QUORUM) >= 1000 * traffic.stall_s)
     if lost_quorum is None and explanations and _shows_quorum(traffic) and (incident := next(split, None)):
-        lost_quorum = LostQuorum(Interval(incident.start_s, incident.end_s), None)
+        lost_quorum = LostQuorum(Interval(incident.start_s, incident.end_s), size, None)
     return Assessment(
         traffic=traffic,
         members=members,
@@ -97,11 +97,21 @@ def assess(traffic: PeerTraffic, observations: list[Observation]) -> Assessment:
         explanations=explanations,
         notes=list(_select_notes(traffic, observations, explanations)),
         lost_quorum=lost_quorum,
-        minority=max(_list_minorities(traffic, observations, size), key=lambda each: each.length_s, default=None),
+        minority=max(minorities, key=lambda each: each.length_s, default=None),
         incidents=list(incidents),
         repeats=find_repeats(traffic, explanations, incidents),
         doubt=_find_doubt(traffic, members, leader),
     )
+
+
+def _find_last_leader(traffic: PeerTraffic, observations: list[Observation], gone: set[str]) -> str | None:
+    """Return the last leader, unless it has fallen silent, has left, or has missed its heartbeats since."""
+    leader, end_s = traffic.last_leader, traffic.period.end_s
+    silent = {each.member for each in observations if each.sign in SILENCES and each.period.end_s >= end_s}
+    if leader is None or leader in gone | silent:
+        return None
+    is_overdue = end_s - traffic.requests[leader].period.end_s > traffic.stall_s
+    return None if is_overdue and traffic.heartbeat_s and Sight.TCPDUMP in traffic.sight else leader
 
 
 def _select_notes(
@@ -144,17 +154,19 @@ def _list_lost_quorums(traffic: PeerTraffic, observations: list[Observation], si
         during = _select_interruptions(observations, gap)
         halted = {traffic.shorten(each.member) for each in during if each.sign in halts or each.is_logged}
         without_leader = set(halted)
-        is_lasting = gap.length_s >= RETRY_S or gap == traffic.period  # otherwise it may have been a failover
-        is_decoded = traffic.capture_point and (traffic.replications or traffic.select_campaigns(gap))
-        if is_lasting and (is_decoded or _shows_quorum(traffic)):
+        # An election timeout may be long, so only elections that keep failing show more than a failover.
+        is_lasting = (gap.length_s >= RETRY_S or gap == traffic.period) and find_lasting_campaigns(traffic, gap)
+        if is_lasting and (traffic.capture_point or _shows_quorum(traffic)):
             without_leader.update(map(traffic.shorten, leaderless.ends))
         if size - len(without_leader) <= size // 2:
-            yield LostQuorum(gap, max(size - len(halted), 0))
+            yield LostQuorum(gap, size, max(size - len(halted), 0))
 
-    # The capture may end with the exits.
+    # The capture may end with the exits. A later commit shows that some of these members had no vote.
     last = [each for each in observations if each.sign in EXITS and each.period.end_s >= traffic.period.end_s]
     if last and (left := size - len({each.member for each in last})) <= size // 2:
-        yield LostQuorum(max(each.period for each in last), left)
+        period = max(each.period for each in last)
+        if not traffic.commits.during(Interval(period.start_s + traffic.stall_s, period.end_s)):
+            yield LostQuorum(period, size, left)
 
 
 def _list_minorities(traffic: PeerTraffic, observations: list[Observation], size: int) -> Iterator[Interval]:
@@ -187,9 +199,19 @@ def _find_doubt(traffic: PeerTraffic, members: list[str], leader: str | None) ->
         )
     if not traffic.links:
         return "the packets are missing, so failing connections cannot be seen"
+    return _find_lack_of_progress(traffic) if traffic.run.incidents is None else ""  # else the clients show progress
+
+
+def _find_lack_of_progress(traffic: PeerTraffic) -> str:
+    for replication in traffic.replications:
+        if pending := select_uncommitted(traffic, replication, replication.appends):
+            return (
+                f"{traffic.shorten(replication.leader)} left an entry uncommitted for {pending.delay_s.max():.1f} s. "
+                "It may have stalled, or lack a majority: capture there"
+            )
 
     # etcd's heartbeats wait for its disk. Those of other systems go on while the leader can write nothing.
-    if traffic.is_etcd or traffic.run.incidents is not None:
+    if traffic.is_etcd:
         return ""
     led = Interval(min(each.requests.period.start_s for each in traffic.rhythms), traffic.period.end_s)
     pauses_s = [gap.length_s for gap in traffic.commits.find_gaps(led, min(traffic.silence_s, led.length_s * 0.9))]

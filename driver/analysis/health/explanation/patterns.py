@@ -29,7 +29,7 @@ def join_patterns(traffic: PeerTraffic, explanations: list[Explanation]) -> list
 
 def _join_restarts(explanations: list[Explanation], member: str) -> list[Explanation]:
     deaths = [each for each in explanations if each.cause is Cause.DEAD and each.member == member]
-    if len(deaths) < _CRASH_LOOP:
+    if len(deaths) < _CRASH_LOOP or all(len(each.causes) > 1 for each in deaths):  # a firewall may come and go too
         return explanations
     main = min(deaths, key=lambda each: (len(each.causes), each.period))
     return _substitute(explanations, deaths, replace(main, episodes=len(deaths)))
@@ -52,9 +52,11 @@ def _join_slow_members(
     if members != {name for each in traffic.rhythms for name in (each.leader, each.follower)}:
         return explanations
 
-    possible = tuple(dict.fromkeys((causes[0], *main.causes[1:])))
-    joined = replace(main, causes=possible, members=(main.member, *sorted(members - {main.member})))
-    return _substitute(explanations, slow, joined)
+    # What is ruled out for one member is still possible for another.
+    further = [cause for each in slow for cause in each.causes]
+    possible = (causes[0], *(Cause.SLOW_DISK if each is Cause.SLOW_LEADER_DISK else each for each in further))
+    everyone = (main.member, *sorted(members - {main.member}))
+    return _substitute(explanations, slow, replace(main, causes=tuple(dict.fromkeys(possible)), members=everyone))
 
 
 def _substitute(explanations: list[Explanation], parts: list[Explanation], joined: Explanation) -> list[Explanation]:

@@ -17,14 +17,9 @@ def rank_explanations(explanations: list[Explanation]) -> list[Explanation]:
 
     def weigh(explanation: Explanation) -> tuple[bool, bool, int, float]:
         is_mild = explanation.cause is Cause.INJECTED and explanation.observation.delay_s < PROMPT_S
-        return is_mild, not explanation.injections, _find_tier(explanation, roots), -_measure_harm_s(explanation)
+        return is_mild, not explanation.injections, _find_tier(explanation, roots), -explanation.period.length_s
 
     return sorted(explanations, key=weigh)
-
-
-def _measure_harm_s(explanation: Explanation) -> float:
-    """Return the length of a problem. Slowness counts half, as the member still takes part."""
-    return explanation.period.length_s / (2 if explanation.cause.traits.is_slowness else 1)
 
 
 def _find_tier(explanation: Explanation, roots: ByTime[Explanation]) -> int:

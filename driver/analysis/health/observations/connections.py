@@ -43,9 +43,7 @@ def find_refusals(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the periods in which the port of a running member refused a peer."""
     for link, sent in traffic.links.items():
         member = link[1]
-        dials = sent[sent.is_dial]
-        is_accepted = np.isfinite(dials.acked_s)
-        for refused in dials[~is_accepted & np.isfinite(dials.reset_s)].split(RETRY_S, dials[is_accepted]):
+        for refused in sent[sent.is_refused].split(RETRY_S, sent[sent.is_dial & np.isfinite(sent.acked_s)]):
             period = refused.period
             if len(refused) < MIN_REFUSALS or period.length_s < KEEPALIVE_S or is_starting(traffic, member, period):
                 continue

@@ -17,6 +17,7 @@ from raftmon.driver.analysis.health.observations import (
     statements,
 )
 from raftmon.driver.analysis.health.observations.observation import Observation
+from raftmon.driver.analysis.health.observations.waits import shows_majority
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic, Sight
 
 DETECTORS: dict[Callable[[PeerTraffic], Iterable[Observation]], Sight] = {
@@ -74,27 +75,23 @@ def observe(traffic: PeerTraffic) -> list[Observation]:
 def list_examined(traffic: PeerTraffic, member: str) -> Iterator[str]:
     """Yield what was examined of a member: its detector ran, and the recording has what that measures."""
     has_packets = any(member in link for link in traffic.links)
-    has_led = any(each.leader == member and each.replies for each in traffic.rhythms)
-    followed = [each for each in traffic.rhythms if each.follower == member and each.replies]
+    led = [each for each in traffic.rhythms if each.leader == member and each.replies]
+    states_index = bool(traffic.matches[member]) or not traffic.replications  # some responses state none
+    followed = [each for each in traffic.rhythms if each.follower == member and each.replies and states_index]
     has_written = Sight.RESPONSE_TERMS in traffic.sight and any(each.entries for each in followed)
-    committing = {each.leader for each in traffic.replications if each.appends and each.responses}
+    has_synced = traffic.is_etcd and any(each.entries for each in led)  # others may write an entry before they send it
     topics = {
         "connections": (connections.find_refusals, has_packets),
         "silences": (silences.find_silences, has_packets),
         "loss": (losses.find_black_holes, has_packets),
         "delay": (latency.find_slow_links, has_packets),
         "lag": (lag.find_stragglers, followed),
-        "missed heartbeats": (lateness.find_late_members, has_led),
-        "stalled commits": (lateness.find_late_members, has_led and member in committing),
-        "slow writes": (lateness.find_late_members, has_written or (has_led and _has_timed_commits(traffic, member))),
+        "missed heartbeats": (lateness.find_late_members, led),
+        "stalled commits": (lateness.find_late_members, any(shows_majority(traffic, each) for each in led)),
+        "slow writes": (lateness.find_late_members, has_written or has_synced),
         "elections": (elections.find_repeated_elections, traffic.replications),
     }
     return (topic for topic, (detect, has_input) in topics.items() if has_input and _runs(traffic, detect))
-
-
-def _has_timed_commits(traffic: PeerTraffic, leader: str) -> bool:
-    """Whether a leader's disk shows. Other systems than etcd may write an entry before they send it."""
-    return traffic.is_etcd and any(each.entries for each in traffic.rhythms if each.leader == leader)
 
 
 def _runs(traffic: PeerTraffic, detect: Callable[[PeerTraffic], Iterable[Observation]]) -> bool:

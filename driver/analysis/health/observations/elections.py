@@ -9,13 +9,9 @@ import numpy as np
 from raftmon.driver.analysis.health.columns.series import MEDIAN, Citation, Interval, Series, merge_series, quantile
 from raftmon.driver.analysis.health.observations.observation import Observation, Sign
 from raftmon.driver.analysis.health.visibility.rhythm import measure_interval_s
-from raftmon.driver.analysis.health.visibility.timing import (
-    PROMPT_S,
-    RETRY_S,
-    STALL_S,
-    START_S,
-)
+from raftmon.driver.analysis.health.visibility.timing import PROMPT_S, RETRY_S, STALL_S, START_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
+from raftmon.setup.util.grouping import group_pairs
 
 _MIN_CAMPAIGNS = 3  # a failover with a split vote takes two
 _CAMPAIGNS_WITHIN_S = 30.0
@@ -26,12 +22,23 @@ _FAILOVER_BEATS = 25  # an election timeout is 10 to 20 heartbeats
 _TRANSFER_CONTEXT = b"CampaignTransfer"
 
 
+def _list_campaigns(traffic: PeerTraffic, period: Interval) -> dict[str, Series]:
+    """Return the requests for votes of each member that sent some of its own accord."""
+    requests = (row for row in traffic.select_campaigns(period) if row["context"] != _TRANSFER_CONTEXT)
+    return {name: traffic.to_series(own) for name, own in group_pairs((row["source"], row) for row in requests).items()}
+
+
+def find_lasting_campaigns(traffic: PeerTraffic, period: Interval) -> list[tuple[str, Interval]]:
+    """Return the members that asked for votes more often than a failover takes, and when."""
+    campaigns = (each for each in _list_campaigns(traffic, period).items() if each[0] in traffic.members)
+    return [(member, sent.period) for member, sent in campaigns if sent.count_ticks(STALL_S) >= _MIN_CAMPAIGNS]
+
+
 def find_repeated_elections(traffic: PeerTraffic) -> Iterator[Observation]:
     """Yield the members that campaigned again and again. The split votes of a failover do not count."""
-    requests = [row for row in traffic.select_campaigns() if row["context"] != _TRANSFER_CONTEXT]
-    everyone = traffic.to_series(requests)
-    for member in sorted({row["source"] for row in requests}):
-        sent = traffic.to_series([row for row in requests if row["source"] == member])
+    campaigns = _list_campaigns(traffic, traffic.period)
+    everyone = merge_series(campaigns.values())
+    for member, sent in sorted(campaigns.items()):
         for run in _split_campaigns(traffic, member, sent):
             period = run.period
             rounds = run.count_ticks(STALL_S)
@@ -124,19 +131,13 @@ def find_missing_leaders(traffic: PeerTraffic) -> Iterator[Observation]:
         if _is_first_election(traffic, gap):
             continue
         if here := traffic.capture_point:
-            candidates = set(_list_lasting_candidates(traffic, gap))
+            # A member that asks for votes for most of that time has no leader either.
+            candidates = {
+                name for name, asked in find_lasting_campaigns(traffic, gap) if asked.length_s > gap.length_s / 2
+            }
             yield Observation(Sign.NO_LEADER_HERE, gap, member=here, others=tuple(sorted(candidates - {here})))
         else:
             yield Observation(Sign.NO_LEADER, gap, member=traffic.members[0], others=tuple(traffic.members[1:]))
-
-
-def _list_lasting_candidates(traffic: PeerTraffic, gap: Interval) -> Iterator[str]:
-    """Yield the members that asked for votes for most of a period, and so had no leader either."""
-    requests = traffic.select_campaigns(gap)
-    for member in traffic.members:
-        own = traffic.to_series([row for row in requests if row["source"] == member])
-        if own.count_ticks(STALL_S) >= _MIN_CAMPAIGNS and own.period.length_s > gap.length_s / 2:
-            yield member
 
 
 def _is_first_election(traffic: PeerTraffic, gap: Interval) -> bool:

@@ -144,10 +144,8 @@ def _find_size_limits(
         are_small_delivered = small.count_ticks() >= _MIN_SMALL_PACKETS and small.replaces_loss.mean() < _MAX_SMALL_LOSS
         if end_s - start_s < STALL_S or not are_small_delivered:
             continue
-        if (
-            _count_late_deliveries(traffic.links[link], size, Interval(start_s + _IN_FLIGHT_S, end_s - STALL_S / 2))
-            >= 3
-        ):
+        inner = Interval(start_s + _IN_FLIGHT_S, end_s - STALL_S / 2)
+        if _count_late_deliveries(traffic.links[link], size, inner) >= 3:
             continue  # large packets arrive too, behind a queue
         meanwhile_s = last_s if is_retransmitted else max(last_s, start_s + RETRY_S)
         if small.during(Interval(start_s + _IN_FLIGHT_S, meanwhile_s)).count_ticks() < 2:

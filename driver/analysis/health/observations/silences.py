@@ -236,12 +236,15 @@ def _list_outages(traffic: PeerTraffic, member: str, unheard: Interval) -> Itera
 
 
 def _classify_by_kernel(traffic: PeerTraffic, member: str, gap: Interval) -> Iterator[Observation]:
+    # If neither it nor the capturing member sent anything for most of the time, its host may have been off.
+    unseen = traffic.packets[member].find_gaps(gap, max(gap.length_s / 2, traffic.silence_s))
+    is_watched = all(_is_watched(traffic, member, each) for each in unseen)
     if refusal := _find_refusal(traffic, member, gap):
         was_heard = bool(traffic.signs_of_life[member].during(Interval(gap.start_s - KEEPALIVE_S, gap.start_s)))
         yield replace(refusal, sign=Sign.REFUSES_WITHOUT_EXIT) if was_heard else refusal
     elif gap.length_s < traffic.silence_s or _waits_to_serve(traffic, member, gap):
         return
-    elif (ignored := _select_ignored(traffic, member, gap)) and not _is_unasked(traffic, member, gap):
+    elif is_watched and (ignored := _select_ignored(traffic, member, gap)):
         if _waits_for_probe(traffic, member, gap):
             return
         is_same_process = gap.start_s == traffic.period.start_s or _keeps_a_connection(traffic, member, gap)
@@ -264,15 +267,6 @@ def _waits_to_serve(traffic: PeerTraffic, member: str, gap: Interval) -> bool:
     streams = traffic.list_own_streams(member)
     has_served = any(each.data.period.start_s <= gap.start_s + MOMENT_S for each in streams)
     return traffic.is_etcd and gap.start_s > traffic.period.start_s + KEEPALIVE_S and not has_served
-
-
-def _is_unasked(traffic: PeerTraffic, member: str, gap: Interval) -> bool:
-    """Whether neither a peer nor the capturing member sent anything for most of a silence. The host may be off then."""
-    here = traffic.capture_point
-    if here is None or here == member:
-        return False
-    unheard = traffic.packets[member].find_gaps(gap, max(gap.length_s / 2, traffic.silence_s))
-    return any(traffic.signs_of_life[here].find_gaps(each, each.length_s / 2) for each in unheard)
 
 
 def _waits_for_probe(traffic: PeerTraffic, member: str, gap: Interval) -> bool:

@@ -12,7 +12,7 @@ from enum import IntEnum, auto
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.replication import Messages
+from raftmon.driver.analysis.health.columns.replication import Messages, Replication
 from raftmon.driver.analysis.health.columns.series import Column, Delays, Interval, Series, merge_series, quantile
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.visibility.rhythm import (
@@ -88,7 +88,9 @@ def measure_waits(traffic: PeerTraffic, link: Link) -> list[Waits]:
             acks = _make_waits(Awaited.ACK, entries, _find_acks_s(traffic, rhythm, rhythm.entries), is_writing=True)
             parts += [_measure_replies(traffic, rhythm), acks]
         elif (rhythm.leader, rhythm.follower) == link and rhythm.replies:
-            parts += [_measure_heartbeats(traffic, rhythm), _measure_commits(traffic, rhythm)]
+            parts.append(_measure_heartbeats(traffic, rhythm))
+            if rhythm.replication and shows_majority(traffic, rhythm):
+                parts.append(_measure_commits(traffic, rhythm, rhythm.replication))
             if traffic.is_etcd:  # the order in which it syncs and sends shows much shorter stalls
                 parts += [_measure_syncs(traffic, rhythm), _measure_answers(traffic, rhythm)]
     if traffic.is_etcd and link in traffic.links:
@@ -208,19 +210,22 @@ def _has_stopped_leading(traffic: PeerTraffic, rhythm: Rhythm, at_s: float) -> b
     return any(row["target"] == leader and row["term"] > max(terms) for row in messages)
 
 
-def _measure_commits(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
-    """Measure for how long a leader's commit index stood still below an entry that a majority had acknowledged.
+def _measure_commits(traffic: PeerTraffic, rhythm: Rhythm, replication: Replication) -> Waits:
+    """Measure for how long a leader's commit index stood still below an entry that a majority had acknowledged."""
+    due = Series(_find_majority_s(traffic, rhythm), rhythm.entries.packet)
+    pending = select_uncommitted(traffic, replication, due)
+    return _make_waits(Awaited.COMMIT, pending, pending.ends.time_s, is_writing=True)
+
+
+def select_uncommitted(traffic: PeerTraffic, replication: Replication, due: Series) -> Delays:
+    """Return the waits for commits that were overdue. ``due`` has a time for each of the appends.
 
     A leader may announce a commit only with its next heartbeat. So only a later message with the old index counts.
     """
-    if not rhythm.replication or Sight.RESPONSE_TERMS not in traffic.sight:
-        return _make_waits(Awaited.COMMIT, rhythm.entries[:0], np.empty(0), is_writing=True)
-    entries, requests = rhythm.replication.appends, rhythm.replication.requests
-    due = Series(_find_majority_s(traffic, rhythm), entries.packet)
-    commit_s = traffic.commits.find_times(entries.index)
+    requests = replication.requests
+    commit_s = traffic.commits.find_times(replication.appends.index)
     is_stalled = requests[requests.commit > 0].find_next_s(due.time_s + traffic.stall_s) < commit_s
-    ends_s = np.minimum(commit_s, requests.period.end_s)
-    return _make_waits(Awaited.COMMIT, due[is_stalled], ends_s[is_stalled], is_writing=True)
+    return Delays(due.time_s, due.packet, np.minimum(commit_s, requests.period.end_s) - due.time_s)[is_stalled]
 
 
 def _measure_syncs(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
@@ -262,6 +267,14 @@ def _measure_answers(traffic: PeerTraffic, rhythm: Rhythm) -> Waits:
     is_writing = np.append(-np.inf, traffic.commits.find_times(indexes))[last_entry] > asked.time_s
     answered_s = traffic.requests[rhythm.leader].find_next_s(asked.time_s)
     return _make_waits(Awaited.ANSWER, asked, answered_s, is_writing=is_writing)
+
+
+def shows_majority(traffic: PeerTraffic, rhythm: Rhythm) -> bool:
+    """Whether a majority is seen to acknowledge a leader's entries. Two members may be part of any larger cluster."""
+    is_counted = Sight.MESSAGES | Sight.RESPONSE_TERMS in traffic.sight and (
+        traffic.shows_all_links or traffic.size > 2
+    )
+    return is_counted and bool(np.isfinite(_find_majority_s(traffic, rhythm)).any())
 
 
 def _find_majority_s(traffic: PeerTraffic, rhythm: Rhythm) -> Column:

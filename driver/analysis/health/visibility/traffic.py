@@ -150,6 +150,12 @@ class PeerTraffic:
         """Whether no link is out of sight. A capture with two members may be that of either."""
         return self.capture_point is None and (self.is_from_monitor or len(self.members) > 2)
 
+    @property
+    def shows_all_members(self) -> bool:
+        """Whether ``size`` counts every member. Only in etcd is a follower known to talk to the other followers."""
+        is_counted = self.is_etcd or len(self.named) > 2 or self.capture_point in self.find_leaders(self.period)
+        return self.shows_all_links or (self.size > 2 and is_counted)
+
     def shows_link(self, one: str, other: str) -> bool:
         """Whether the packets between two members pass the capture point."""
         return self.capture_point in (None, one, other)

@@ -156,8 +156,7 @@ def _describe_missing_leader(traffic: PeerTraffic) -> str:
 
 
 def _describe_lost_quorum(assessment: Assessment, lost: LostQuorum) -> str:
-    traffic = assessment.traffic
-    size = len(assessment.members)
+    traffic, size = assessment.traffic, lost.size
     outages = [each for each in assessment.incidents if each.node is None]
     when = "" if lost.period == traffic.period else f" {format_period(traffic, lost.period)}"
     if told := next((each for each in outages if each.measure_shared_ms(*lost.period)), None):

@@ -123,3 +123,25 @@ def test_a_member_that_keeps_restarting_has_one_trouble(deaths, episodes):
     joined = join_patterns(traffic, troubles)
     assert [each.episodes for each in joined] == episodes
     assert joined[-1].period.end_s == symptoms[-1].period.end_s
+
+
+def explain_signs(*signs):
+    """Return an explanation for each (member, sign, start)."""
+    observations = [Observation(sign, Interval(at_s, at_s + 2), member=member) for member, sign, at_s in signs]
+    return [
+        Explanation(causes=CAUSES[each.sign], members=(each.member,), period=each.period, observation=each)
+        for each in observations
+    ]
+
+
+def test_refusals_without_an_exit_are_no_restarts():
+    traffic = SimpleNamespace(members=["m1", "m2"], is_from_monitor=False, run=RunRecords())
+    refusals = explain_signs(*(("m1", Sign.REFUSES_IN_SILENCE, at_s) for at_s in (0, 5, 10)))
+    assert [each.episodes for each in join_patterns(traffic, refusals)] == [1, 1, 1]
+
+
+def test_members_that_are_all_slow_keep_the_causes_of_each():
+    rhythms = [SimpleNamespace(leader="m1", follower="m2")]
+    traffic = SimpleNamespace(members=["m1", "m2"], rhythms=rhythms, is_from_monitor=False, run=RunRecords())
+    (joined,) = join_patterns(traffic, explain_signs(("m1", Sign.STALLS_AT_WRITES, 0), ("m2", Sign.STALLS, 0)))
+    assert joined.causes == ("slow-disk", "slow-process")

@@ -5,9 +5,15 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.driver.analysis.health.columns.series import Interval
+from raftmon.driver.analysis.health.explanation.condition import assess
 from raftmon.driver.analysis.health.observations import detectors, lateness
+from raftmon.driver.analysis.health.observations.observation import Observation, Sign
+from raftmon.driver.analysis.health.visibility.reading import read_clusters
 from raftmon.driver.cli import main
+from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.recorder.message_sink import decode_capture
 
 pytestmark = pytest.mark.slow
 OPERATORS = Path(__file__).with_name("operators")
@@ -77,10 +83,12 @@ def test_without_progress_only_etcd_is_healthy(explain):
 
 
 def test_examined_has_only_the_checks_that_ran_for_each_member(explain, monkeypatch):
-    examined = explain("consul-frozen-leader-disk")["examined"]
-    assert examined.endswith("m1 and m2 for lag and slow writes; m3 for missed heartbeats and stalled commits")
+    examined = explain("nats-healthy")["examined"]
+    assert examined.endswith("m1 for missed heartbeats and stalled commits; m2 and m3 for lag and slow writes")
+    # Consul's responses state no index here.
+    assert explain("consul-frozen-leader-disk")["examined"].endswith("elections; m3 for missed heartbeats")
     monkeypatch.delitem(detectors.DETECTORS, lateness.find_late_members)
-    assert explain("consul-frozen-leader-disk")["examined"].endswith("elections; m1 and m2 for lag")
+    assert explain("nats-healthy")["examined"].endswith("elections; m2 and m3 for lag")
 
 
 @pytest.mark.parametrize("address", ["10.9.{0}.2", "10.9.{0}.2:6222"])
@@ -144,3 +152,50 @@ def test_one_link_says_nothing_about_the_quorum(explain_json, copy_capture):
     capture = copy_capture(source, lambda packet: [packet.data] * (1 not in (packet.data[14], packet.data[18])))
     diagnosis = explain_json(capture)
     assert (diagnosis["condition"], diagnosis["incidents"]) == ("degraded", [])
+
+
+def test_two_exits_are_no_lost_quorum_among_an_unknown_number_of_members(explain):
+    diagnosis = explain("all-crashed", 0, keep=lambda _, ends: ends == {1, 2})
+    assert (diagnosis["condition"], set(list_causes(diagnosis).values())) == ("degraded", {"dead"})
+
+
+def test_a_long_failover_is_no_lost_quorum(explain_json):
+    """The leader of five members of dqlite is cut off. The others take 6 s, and two elections, to replace it."""
+    diagnosis = explain_json(Path(__file__).parents[3] / "monitor/raft/cuts/data/dqlite.pcapng.zst")
+    assert diagnosis["condition"] == "degraded"
+    assert max(each["ms"] for each in diagnosis["incidents"] if each["node"] is None) >= 6000
+
+
+@pytest.mark.parametrize(("name", "length_s"), [("quorum-lost-tls", 7.5), ("member-added", 7)])
+def test_a_leader_that_stepped_down_just_before_the_end_does_not_lead(name, length_s, explain):
+    assert explain(name, 4, keep=lambda second, _: second < length_s)["probable_leader"] is None
+
+
+@pytest.mark.parametrize(("silent_s", "condition"), [(0, "healthy"), (2, "unknown")])
+def test_a_follower_whose_leader_just_fell_silent_is_not_healthy(silent_s, condition, explain):
+    def keep(second, ends):
+        return second > 10 and second < (14.3 - silent_s if 3 in ends else 14.3)
+
+    assert explain("leader-restarted", keep=keep)["condition"] == condition
+
+
+@pytest.mark.parametrize(("length_s", "condition"), [(3.5, "healthy"), (5.5, "unknown")])
+def test_heartbeats_without_commits_are_not_healthy(length_s, condition, explain):
+    """The link between m1 and m2 of etcd. From 3.7 s on, the leader m1 has no majority, and commits nothing."""
+    diagnosis = explain("member-added", 2, keep=lambda second, ends: second < length_s and ends == {1, 2})
+    assert diagnosis["condition"] == condition
+
+
+def test_one_follower_is_no_majority_that_has_acknowledged(explain):
+    assert explain("member-added", 2, keep=lambda second, ends: second < 7 and ends == {1, 2})["findings"] == []
+
+
+@pytest.mark.parametrize(("before_end_s", "is_lost"), [(0.2, True), (5, False)])
+def test_exits_after_which_the_leader_commits_cost_no_quorum(before_end_s, is_lost, tmp_path):
+    """Learners look like any other member."""
+    capture, database = OPERATORS / "nats-healthy.pcap.gz", tmp_path / "messages.sqlite"
+    decode_capture(capture, database, {})
+    (traffic,) = read_clusters(Recording(database=database, capture=capture))
+    period = Interval(traffic.period.end_s - before_end_s, traffic.period.end_s)
+    exits = [Observation(Sign.SILENCE_AFTER_EXIT, period, member=each) for each in traffic.members[1:]]
+    assert (assess(traffic, exits).lost_quorum is not None) == is_lost
