@@ -64,7 +64,7 @@ class Secret(NamedTuple):
 
 def is_secret(name: str, value: object) -> bool:
     """Whether the whole value of an option, a flag or a variable is secret."""
-    if not isinstance(value, str | int) or not _SECRET_NAME.match(name) or _PUBLIC_VALUE.fullmatch(str(value)):
+    if not isinstance(value, str | int | float) or not _SECRET_NAME.match(name) or _PUBLIC_VALUE.fullmatch(str(value)):
         return False
     return _CERTAIN_NAME.fullmatch(name) is not None or not _is_number_or_path(str(value))
 

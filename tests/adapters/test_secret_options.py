@@ -360,3 +360,8 @@ def test_a_broken_promise_quotes_an_error_in_one_line_and_without_its_secret(mon
     monkeypatch.setenv("RAFTMON_PASSWORD", "MARKER")
     result = CheckResult("moves", "The leader hands over.", False, "no write was served: 502\nhttp://n1/?p=MARKER")
     assert result.sentence == "no write was served: 502 http://n1/?p=$RAFTMON_PASSWORD"
+
+
+@pytest.mark.parametrize(("name", "secrets"), [("password", ["4829.1377"]), ("token_ttl", [])])
+def test_a_decimal_number_is_secret_like_a_whole_one(name, secrets):
+    assert [secret.text for secret in find_secrets({name: 4829.1377})] == secrets
