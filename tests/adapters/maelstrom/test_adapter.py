@@ -20,7 +20,7 @@ from raftmon.setup.util.numbered_keys import name_key, number_key
 NODE = shlex.join([sys.executable, str(Path(__file__).with_name("forwarding_node.py"))])
 
 
-@pytest.mark.cluster(system="maelstrom", server=NODE)
+@pytest.mark.cluster(system="maelstrom", server=NODE, judge=False)  # n3 is no part of the cluster
 def test_operations_succeed_through_nodes_that_forward_or_refuse(cluster):
     for number, node in enumerate(cluster.nodes):
         client = cluster.recorded(node)
