@@ -392,7 +392,8 @@ class Run:
         """Record the hash of each voter's data, in place of earlier ones."""
         self.note_processes()  # a signal's deadline may cut the rest short
         (self.folder.path / STORES).unlink(missing_ok=True)
-        absent = self.facts.final_check.absent if self.facts.final_check else ()
+        check = self.facts.final_check
+        absent = {*check.absent, *set(check.non_voters).difference(self.cluster.alive())} if check else set()
         final_reads.ask_stores(self.cluster, _hurry(timeout_s or self.response_s), self.folder, without=absent)
         self.note_processes()  # computing its hash may end a node
 

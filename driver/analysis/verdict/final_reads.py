@@ -52,7 +52,11 @@ def check_final_reads(recording: Recording) -> list[Result]:
     first_error = f"; the first error: {final.error}" if final.error else ""
     is_sufficient_sample = not injected and unread < final.wanted and not final.error
     if not final.wanted:
-        if facts.health_after is not False or not _is_silent_since_heal(recording.history, injected):
+        # A test without a workload has nothing to read, and may destroy its majority on purpose.
+        has_nothing_to_read = facts.liberties is not None and not facts.liberties.ran_workload
+        if has_nothing_to_read or facts.health_after is not False:
+            return []
+        if not _is_silent_since_heal(recording.history, injected):
             return []
         why = "after the last heal no operation succeeded, and no quorum of the nodes answered"
     elif not unread or is_sufficient_sample:

@@ -23,6 +23,8 @@ def check_stores(recording: Recording) -> list[Result]:
     if not path.exists():
         return []
     changed = {change.node for change in recording.log.select(MemberChanged)}
+    if final_check := recording.facts.final_check:
+        changed.update(final_check.non_voters)
     lost = _list_lost_nodes(recording)
     queries = read_recorded(path)
     queries = queries.with_operations(query for query in queries if query.node not in lost)
