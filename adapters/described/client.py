@@ -120,6 +120,7 @@ class DescribedClient:
         self._timeout_s = timeout_s
         self._leader: Host | None = None
         self._trusted_until_s: dict[Host, float] = {}
+        self._probes_by_read = False
         self._stays_at_node = False
         self._confirms_writes = False
         self._reads_at_own_node = protocol.only_leader_answers and protocol.has_local_reads
@@ -256,7 +257,7 @@ class DescribedClient:
             return self._ask_in_turn(operation, self._make_words(**data))
 
         deadline_s = time.monotonic() + self._timeout_s
-        node = self._node if self._stays_at_node else self._find_writer()
+        node = self._node if self._stays_at_node else self._find_writer(data["key"])
         if (left_s := deadline_s - time.monotonic()) <= 0:
             raise Definite("the search for the leader took all the time, nothing was sent")
         return self._ask_once(operation, node, self._make_words(**data), left_s)
@@ -272,22 +273,27 @@ class DescribedClient:
         assert response is not None
         return response
 
-    def _find_writer(self) -> Host:
-        """Return the first node that does not refuse a write of the probe key. Raises Definite if all refuse.
+    def _find_writer(self, key: str) -> Host:
+        """Return the first node that does not refuse a probe. Raises Definite if all refuse.
 
-        A node that has just served a write needs no probe, because no other can have been elected since.
+        The probe is a write of the probe key, because followers may serve reads. A node that has just served a write
+        needs none, because no other can have been elected since. But in a sharded system each key has its own leader,
+        which only a read of that key finds. So the client changes to the other probe whenever one has misled it.
         """
-        words = self._make_words(key=PROBE_KEY, value=mark_value(PROBE_KEY, PROBE_VALUE))
+        if self._probes_by_read:
+            operation, words = "get", self._make_words(key=key)
+        else:
+            operation, words = "put", self._make_words(key=PROBE_KEY, value=mark_value(PROBE_KEY, PROBE_VALUE))
 
         def probe(node: Host, timeout_s: float) -> ServerResponse | None:
-            if time.monotonic() < self._trusted_until_s.get(node, 0.0):
+            if not self._probes_by_read and time.monotonic() < self._trusted_until_s.get(node, 0.0):
                 return None
             try:
-                return self._send("put", node, words, timeout_s * _PROBE_SHARE)
+                return self._send(operation, node, words, timeout_s * _PROBE_SHARE)
             except Indefinite:  # a leader that is slow or cut off gets the write too
                 return None
 
-        return self._try_nodes(probe, "put")[0]
+        return self._try_nodes(probe, operation)[0]
 
     def _try_nodes(
         self, send: Callable[..., ServerResponse | None], operation: str
@@ -339,6 +345,7 @@ class DescribedClient:
         self._trusted_until_s.clear()
         response = self._send(operation, node, words, timeout_s)
         if self._protocol.is_refusal(response):
+            self._probes_by_read = not self._probes_by_read
             raise Indefinite(self._quote(operation, response))
         self._leader = node
         self._trusted_until_s[node] = time.monotonic() + self._protocol.min_election_s
