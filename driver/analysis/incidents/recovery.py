@@ -133,15 +133,15 @@ def _list_lags(raft: RaftAccount) -> Iterator[Obstacle]:
     commits = [0, *itertools.accumulate((each.commit for each in requests), max)]
     matches: dict[str, int] = {}
     behind: dict[str, TimedFact] = {}
-    led_terms: dict[str, int] = {}
+    leader, led_term = "", -1
     for burst in raft.bursts:
         node = burst.source
-        if burst.kind in LEADER_KINDS and burst.term > led_terms.get(node, -1):
+        if burst.kind in LEADER_KINDS and (burst.term > led_term or not burst.term):
             # A leader has all committed entries, whatever it acknowledged as a follower.
-            led_terms[node] = burst.term
+            leader, led_term = node, burst.term
             matches.pop(node, None)
             behind.pop(node, None)
-        if burst.kind not in RESPONSES or 0 < burst.term <= led_terms.get(node, 0):
+        if burst.kind not in RESPONSES or node == leader:
             continue
         if burst.kind == "MsgAppResp":
             if burst.entry and not burst.reject:

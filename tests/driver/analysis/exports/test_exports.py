@@ -237,8 +237,8 @@ def test_the_data_frame_of_messages_has_the_columns_of_the_csv(folder, capsys):
         "messages SET kind = 'MsgVote'",
         "messages SET snapshot_index = id",
         "messages SET verdict = 'marked', grp = 'other'",
-        "entries SET value = x'31'",
-        "entries SET key = 'other'",
+        "distinct_entries SET value = x'31'",
+        "distinct_entries SET key = 'other'",
     ],
 )
 def test_messages_that_differ_in_one_field_are_worded_apart(change, folder, capsys):
