@@ -97,7 +97,9 @@ def _print_csv(messages: Iterable[dict[str, Any]], _recording: Recording, _argum
 def _print_mermaid(messages: Iterable[dict[str, Any]], recording: Recording, arguments: argparse.Namespace) -> None:
     remaining = iter(messages)
     shown = list(islice(remaining, _DIAGRAM_MESSAGES if arguments.limit is None else None))
-    notes = sorted([*list_halt_notes(recording.log), *list_leader_notes(recall_raft(recording))])
+    groups = {message["group"] for message in shown if message["id"] > 0}
+    leaders = list_leader_notes(recall_raft(recording).select_group(*groups)) if len(groups) == 1 else ()
+    notes = sorted([*list_halt_notes(recording.log), *leaders])
     print("\n".join(format_diagram(shown, _select_notes(notes, recording, arguments))))
     if next(remaining, None) is not None:
         _print_note(f"the diagram ends after {len(shown)} messages; select fewer with --where, or give --limit")

@@ -46,9 +46,11 @@ ENTRY_COLUMNS = (
 )  # fmt: skip
 _ENTRIES = """
     SELECT time_ns, MIN(m.id), source, grp, e.log_index, e.term, operation, key, value, value_size, request_id, detail
-    FROM entries e JOIN messages m ON m.id = e.message WHERE kind = 'MsgApp' GROUP BY grp, e.log_index, e.term, part
-    ORDER BY grp, e.log_index, e.term, part
+    FROM (SELECT *, position - MIN(position) OVER (PARTITION BY message, log_index) AS place FROM entries) e
+    JOIN messages m ON m.id = e.message WHERE kind = 'MsgApp' GROUP BY grp, e.log_index, e.term, place, part
+    ORDER BY grp, e.log_index, e.term, place, part
 """
+"""The entries that nats-server sends together share one index, so their ``place`` tells them apart."""
 EVENT_COLUMNS = ("at_s", "component", "event", "node", "sentence", "fields")
 TABLES = {"operations": OPERATION_COLUMNS, "messages": MESSAGE_COLUMNS, "events": EVENT_COLUMNS}
 """Every table with its columns.

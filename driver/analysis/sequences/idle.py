@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from raftmon.monitor.raft.treatment import Fate
+from raftmon.monitor.raft.treatment import Fate, RuleEffect
 
 Message = Mapping[str, Any]
 Link = tuple[str, str, str]  # the group, the sender and the receiver
@@ -59,6 +59,7 @@ class _News:
             if kind == "MsgVote":
                 self._has_election.add(message["group"])
 
+        is_new |= message["action"] == RuleEffect.REWRITE
         if is_new and message["arrival"] == Fate.LOST:
             lost = self._lost.setdefault(link, set())
             is_new = get_content(message) not in lost

@@ -12,9 +12,10 @@ from typing import Any
 from raftmon.driver.analysis.account.record import MOMENT_NS
 from raftmon.driver.analysis.messages.formatting import format_operations, format_rejection, shorten
 from raftmon.driver.analysis.sequences.node_notes import NodeNote, interleave
-from raftmon.monitor.raft.treatment import Fate
+from raftmon.monitor.raft.treatment import Fate, RuleEffect
 from raftmon.setup.util.numeric_order import sort_numerically
 
+_MARKS = {RuleEffect.FORGE: "[forged]", RuleEffect.REWRITE: "[rewritten]"}
 _LABEL_CHARACTERS = 52
 _LEAD_NS = 3_000_000_000  # longer than the usual election timeouts
 _SYNTAX = re.compile(r"[^\w ,.=/()\[\]…-]")
@@ -46,7 +47,10 @@ def format_diagram(messages: Sequence[dict[str, Any]], notes: Sequence[NodeNote]
 
 def _format_label(message: Mapping[str, Any]) -> str:
     """Return a short label, because the longest one sets the distance between two nodes. The arrow shows the fate."""
-    words = [f"{message['at_s']:.4f} s", message["kind"]]
+    words = [f"{message['at_s']:.4f} s", message["kind"], _MARKS.get(message["action"], "")]
+    words += [f"[would {action}]" for action in message.get("would", ())]
+    if message["group"]:
+        words.append(f"group {message['group']}")
     if message["term"]:
         words.append(f"t{message['term']}")
     if message["index"]:

@@ -155,16 +155,18 @@ class SteeredNetwork:
         if self.has_calls and not self.sent(responses, self._log.has_arrived_late, after=0, within_s=self.quiet_s):
             not_applicable("a node gives up its call before the response is late enough")
 
-    def messages(self, condition: str, where: Where = bool, *, after: Message | int = 0) -> list[Message]:
+    def messages(self, condition: str, where: Where = bool, *, after: Message | int | None = 0) -> list[Message]:
         """Return the recorded messages that match the condition and the function ``where``, oldest first.
 
         It searches the whole recording, unless ``after`` is a message or a time, such as ``now()`` or ``step_ns``.
+        None means the current step, as in ``sent``.
         """
         self.catch_up()
         return self.peek(condition, where, after=after)
 
-    def peek(self, condition: str, where: Where = bool, *, after: Message | int = 0) -> list[Message]:
+    def peek(self, condition: str, where: Where = bool, *, after: Message | int | None = 0) -> list[Message]:
         """Return ``messages`` without waiting for the recorder, so the newest may be missing. Use it to poll."""
+        after = self.step_ns if after is None else after
         matching = self._log.select(condition, after.time_ns if isinstance(after, Message) else after)
         return [message for message in matching if message.group == self.group and where(message)]
 

@@ -257,6 +257,15 @@ def test_messages_that_differ_in_one_field_are_worded_apart(change, folder, caps
         assert list(frame[column]) == [row[column] for row in printed]
 
 
+def test_entries_that_share_an_index_each_have_a_row(folder):
+    pytest.importorskip("pandas")
+    (folder.path / "messages.sqlite").unlink()
+    capture = Path(__file__).parents[3] / "monitor" / "raft" / "data" / "nats-2.9.10.pcap.gz"
+    assert main(["decode", str(capture), "-o", str(folder.path / "messages.sqlite")]) == 0
+
+    assert len(raftmon.load(folder.path).entries) == 87
+
+
 @pytest.mark.slow
 @pytest.mark.skipif(shutil.which("tshark") is None, reason="tshark is not installed")
 def test_wireshark_filters_by_the_fields_of_the_comments(tmp_path: Path) -> None:

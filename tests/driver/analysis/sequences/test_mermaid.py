@@ -1,5 +1,8 @@
 """Sequence diagrams of ``raftmon messages --format mermaid``."""
 
+import gzip
+from pathlib import Path
+
 from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.driver.cli import main
 from tests.driver.analysis.messages.recordings import announce, record
@@ -46,3 +49,16 @@ def test_a_diagram_has_the_kill_before_its_messages_and_the_new_leader(tmp_path,
         "    Note over p2: 0.0080 s n2 leads term 3",
         "    p2->>p3: 0.0080 s MsgApp t3 i1 put key2 = v",
     ]
+
+
+def test_a_forged_or_rewritten_message_is_marked_in_a_diagram_and_in_a_transcript(tmp_path, capsys):
+    sample = Path(__file__).parents[3] / "stored" / "formats" / "messages-4.sqlite.gz"
+    messages = tmp_path / "messages.sqlite"
+    messages.write_bytes(gzip.decompress(sample.read_bytes()))
+
+    assert main(["messages", str(messages), "--format", "mermaid", "--where", "action in (forge,rewrite)"]) == 0
+    diagram = capsys.readouterr().out
+    assert (diagram.count("MsgHeartbeatResp [rewritten]"), diagram.count("MsgTimeoutNow [forged]")) == (2, 1)
+
+    assert main(["messages", str(messages), "--format", "transcript"]) == 0
+    assert capsys.readouterr().out.count("[rewritten]") == 2
