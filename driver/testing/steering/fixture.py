@@ -591,14 +591,15 @@ class TestRaft(SteeredNetwork):
         """Stop nodes (SIGSTOP) for the length of a block. Blocks may be nested."""
         running = set(resolve_hosts(self.cluster, "raft.paused", nodes)) - self._paused
         refusals = self.refuse_connections(*running) if self.needs_greeting else []
-        with self.cluster.pause(running):
-            self._paused |= running
-            try:
-                yield
-            finally:
-                self._paused -= running
-                for refusal in refusals:
-                    self.monitor.remove(refusal)
+        self.cluster.pause(running)
+        self._paused |= running
+        try:
+            yield
+        finally:
+            self._paused -= running
+            for refusal in refusals:
+                self.monitor.remove(refusal)
+            self.cluster.resume(*running)
 
     @takes_nodes("raft", "nodes")
     def refuse_connections(self, *nodes: str) -> list[str]:

@@ -239,12 +239,8 @@ class World:
         self.schedule(delay_s, self.nodes[packet.target], lambda: self.nodes[packet.target].receive(packet))
 
     def pause(self, nodes):
-        nodes = [nodes] if isinstance(nodes, str) else nodes
-        for node in nodes:
+        for node in [nodes] if isinstance(nodes, str) else nodes:
             self.backlogs.setdefault(node, [])
-        block = contextlib.ExitStack()
-        block.callback(self.resume, *nodes)
-        return block
 
     def resume(self, *nodes):
         for node in nodes:
