@@ -121,6 +121,7 @@ class DescribedClient:
         self._leader: Host | None = None
         self._trusted_until_s: dict[Host, float] = {}
         self._probes_by_read = False
+        self._last_refuser: Host | None = None
         self._stays_at_node = False
         self._confirms_writes = False
         self._reads_at_own_node = protocol.only_leader_answers and protocol.has_local_reads
@@ -278,8 +279,17 @@ class DescribedClient:
 
         The probe is a write of the probe key, because followers may serve reads. A node that has just served a write
         needs none, because no other can have been elected since. But in a sharded system each key has its own leader,
-        which only a read of that key finds. So the client changes to the other probe whenever one has misled it.
+        which only a read of that key finds. So the client changes to the other probe if a node passes the present one
+        just after it has refused a write.
         """
+        refuser, self._last_refuser = self._last_refuser, None
+        node = self._probe_nodes(key)
+        if node != refuser:
+            return node
+        self._probes_by_read = not self._probes_by_read
+        return self._probe_nodes(key)
+
+    def _probe_nodes(self, key: str) -> Host:
         if self._probes_by_read:
             operation, words = "get", self._make_words(key=key)
         else:
@@ -345,7 +355,7 @@ class DescribedClient:
         self._trusted_until_s.clear()
         response = self._send(operation, node, words, timeout_s)
         if self._protocol.is_refusal(response):
-            self._probes_by_read = not self._probes_by_read
+            self._last_refuser = node
             raise Indefinite(self._quote(operation, response))
         self._leader = node
         self._trusted_until_s[node] = time.monotonic() + self._protocol.min_election_s

@@ -10,7 +10,6 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from raftmon.driver.analysis.exports.message_frame import read_frame
 from raftmon.driver.analysis.messages.formatting import format_row
 from raftmon.driver.analysis.messages.query import MessageQuery
 from raftmon.driver.analysis.messages.selection import list_messages
@@ -155,7 +154,11 @@ def test_every_copy_of_an_append_has_its_key(folder):
     assert len(list_ids(folder, "time > 4.5 key = k2 value = 0 request = a4")) == COPIES
 
 
+@pytest.mark.extended
 def test_every_listed_field_is_in_json_csv_the_frame_and_a_tests_message(folder, capsys):
+    pytest.importorskip("pandas")
+    from raftmon.driver.analysis.exports.message_frame import read_frame
+
     (expected, *_) = list_messages(Recording.open(folder), MessageQuery(where="snapshot_term = 2"), print).messages
     (sent, *_) = recorded_messages.select_by_filter(folder, "snapshot_term = 2", ())
     assert main(["messages", str(folder), "--where", "snapshot_term = 2", "--format", "csv"]) == 0
