@@ -36,6 +36,8 @@ def save_results(folder: RunFolder, results: Results) -> None:
         earlier = Recording(folder)
         if earlier.has_results:
             content = _keep_unknown_fields(earlier.results_content, format_results(earlier.results), content)
+        if results.settled_checks and "final_check" in content:  # the migration no longer adds the waived checks
+            content["settled_checks"] = list(results.settled_checks)
         folder.save(RESULTS, content)
     with contextlib.suppress(OSError):
         folder.release_reserve()
