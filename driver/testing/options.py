@@ -18,6 +18,7 @@ from raftmon.setup.process.limits import START_S
 
 DEFAULT_NODES = 3
 SHORT_NAMES = ("system", "server", "system-option", "nodes", "client-hosts", "rules", "seed", "start-timeout", "store")
+REWRITE_OPTION = "--raftmon-rewrite"
 INVOCATION = pytest.StashKey[str]()
 """In the stash of the configuration: the invocation of ``raftmon test`` that runs the tests, if one does."""
 _DIRECTED_TESTS = Path(__file__).resolve().with_name("scripts") / "raft"
@@ -57,6 +58,7 @@ def add_options(parser: pytest.Parser) -> None:
     add("attempts N", "attempts at a test that is not set up or has no verdict (default: 1)", type=int, default=1)
     add("store DIR", "where runs are kept (default: store)", default="store")
     add("keep WHICH", "keep the runs of failed tests (default), or all", choices=("failed", "all"), default="failed")
+    group.addoption(REWRITE_OPTION, action="store_true", help="write the golden files of the tests' transcripts")
     group.addoption("--raftmon-exhaustive", action="store_true", help="the script requests takes every combination")
     group.addoption("--raftmon-fail-known-bugs", action="store_true", help="a known bug of the server fails its test")
 
