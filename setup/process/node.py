@@ -354,16 +354,22 @@ class NodeProcess:
         lines = text.strip().splitlines()
         return lines[1:] if started else lines  # without the rest of the marker's line
 
-    def _process_tree(self) -> list[psutil.Process]:
+    def _process_tree(self, known: Sequence[psutil.Process] = ()) -> list[psutil.Process]:
         """Return the node's programs and all their descendants, parents first, and other members of their group.
 
-        The group may still have members after its leader has ended.
+        The group may still have members after its leader has ended. An orphan that left the group is found only if it
+        is ``known`` from before.
         """
-        by_pid: dict[int, psutil.Process] = {}
+        roots = []
         for program in self._list_programs():
             with contextlib.suppress(psutil.NoSuchProcess):
-                process = psutil.Process(program.pid)
-                by_pid |= {member.pid: member for member in (process, *process.children(recursive=True))}
+                roots.append(psutil.Process(program.pid))
+
+        by_pid: dict[int, psutil.Process] = {}
+        for root in (*roots, *known):
+            with contextlib.suppress(psutil.NoSuchProcess):
+                if root.pid not in by_pid:
+                    by_pid |= {member.pid: member for member in (root, *root.children(recursive=True))}
 
         for pid in self._group_members():
             with contextlib.suppress(psutil.NoSuchProcess):
@@ -384,15 +390,22 @@ class NodeProcess:
 
     def _signal(self, tree: list[psutil.Process], number: signal.Signals) -> None:
         """Send a signal to each process once. Many programs take a second SIGTERM as the order to exit at once."""
-        signalled_group = None
+        signalled_groups = set()
         if self._process is not None:
-            signalled_group = self._group
+            signalled_groups.add(self._group)
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self._group, number)
+
         for process in tree:
             with contextlib.suppress(psutil.NoSuchProcess, ProcessLookupError):
-                if os.getpgid(process.pid) != signalled_group:
-                    process.send_signal(number)  # psutil refuses a pid that was reused
+                group = os.getpgid(process.pid)
+                if group in signalled_groups:
+                    continue
+                if group == process.pid and process.is_running():  # psutil notices a pid that was reused
+                    signalled_groups.add(group)
+                    os.killpg(group, number)  # also reaches a child that was started after the tree was listed
+                else:
+                    process.send_signal(number)
 
     def _terminate(self, grace_s: float) -> None:
         """Send SIGTERM to all processes of the node, wait for all of them, and kill those that outlast ``grace_s``."""
@@ -433,7 +446,7 @@ class NodeProcess:
     def _kill(self, known: Sequence[psutil.Process] = ()) -> None:
         """Send SIGKILL to the node's processes, and to those ``known`` from before, and wait until they are dead."""
         self._was_told_to_end = True
-        tree = list(dict.fromkeys([*known, *self._process_tree()]))
+        tree = self._process_tree(known)
         if self.alive or tree:
             self._signal(tree, signal.SIGKILL)
 

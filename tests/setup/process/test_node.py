@@ -1,3 +1,4 @@
+import contextlib
 import os
 import signal
 import subprocess
@@ -114,6 +115,27 @@ def test_stop_ends_even_a_paused_node_that_ignores_sigterm(make):
     node.pause()
     node.stop(grace_s=0.05)
     assert node.exit_codes == [-signal.SIGKILL]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("start_new_session", [False, True])
+def test_stop_kills_what_an_orphan_in_another_group_has_started_meanwhile(make, start_new_session):
+    server = (
+        "import signal, subprocess\n"
+        f"def start(*_): print(subprocess.Popen(['sleep', '600'], start_new_session={start_new_session}).pid)\n"
+        "signal.signal(15, start); print('hello')\n"
+        "while True: signal.pause()"
+    )
+    node = make(f"import subprocess, sys; subprocess.run([sys.executable, '-uc', {server!r}], start_new_session=True)")
+    node.start()
+    node.wait_ready(said_hello(node), 60)
+
+    node.stop(grace_s=2)
+
+    started = [int(line) for line in node.output().split() if line.isdigit()]
+    assert len(started) == 1
+    with contextlib.suppress(psutil.NoSuchProcess):
+        assert psutil.Process(started[0]).status() == psutil.STATUS_ZOMBIE
 
 
 def test_stop_lets_a_node_end_by_itself(make):
