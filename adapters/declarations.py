@@ -41,7 +41,7 @@ class SearchedSystem:
     often a schedule with a finding is repeated.
     """
 
-    network: Callable[..., Any] | str = "raftmon.driver.search.messages.spliced_network:SplicedNetwork"
+    network: Callable[..., Any] | str = "raftmon.driver.testing.stepping.spliced_network:SplicedNetwork"
     program: Callable[..., Any] | str = "raftmon.driver.search.messages.generator:drawn_operations"
     options: Mapping[str, Any] = field(default_factory=dict)
     never: Collection[str] = ()

@@ -117,6 +117,8 @@ class AdapterHooks:
         raises InputError for settings with which the nodes cannot start; a series of runs calls it before the first
     ``inspect_restored(node, timeout_s)``
         called with one node when a cluster serves the data of a backup, before any client works
+    ``has_finished_start(nodes, timeout_s)``
+        whether a new cluster has written all entries of its own; the fixture ``raft`` waits for that
     ``log_elections()``
         makes the servers log their elections; ``raftmon run`` calls it
     """
@@ -154,6 +156,7 @@ class AdapterHooks:
     login_masks: Mapping[bytes, bytes] = field(default_factory=dict)
     check_settings: Any = lambda _topology: None
     inspect_restored: Any = lambda _node, _timeout_s: None
+    has_finished_start: Any = lambda _nodes, _timeout_s: True
     log_elections: Any = lambda: None
 
 

@@ -8,7 +8,7 @@ SYSTEMS = {
         "Consul's key-value store",
         "consul",
         raft_is_read=True,
-        searched=SearchedSystem("raftmon.driver.search.messages.spliced_network:InOrderNetwork", in_order=True),
+        searched=SearchedSystem("raftmon.driver.testing.stepping.spliced_network:InOrderNetwork", in_order=True),
         promised=Documented(
             "Writes, and reads that ask a quorum (reads=consistent), are linearizable. Other reads may be stale for "
             "a short time after a leader change.",

@@ -23,13 +23,13 @@ from raftmon.adapters.hooks import hooks
 from raftmon.adapters.polling import http_date
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.search.messages.controlled_network import (
+from raftmon.driver.testing.stepping.controlled_network import (
     ControlledNetwork,
     PendingOperation,
     SocketOperation,
     Start,
 )
-from raftmon.driver.search.messages.steps import ADD, REMOVE
+from raftmon.driver.testing.stepping.steps import ADD, REMOVE
 from raftmon.monitor.control.client import TakenMessage, TakenMessages
 from raftmon.monitor.raft.message import KINDS
 from raftmon.setup.errors import InputError, RaftmonError
@@ -151,7 +151,7 @@ class EtcdNetwork(ControlledNetwork):
         self._addresses = {name: cluster.topology.host(name).address for name in self.nodes}
         self._peers = EtcdPeers({name: (address, ETCD_PEER_PORT) for name, address in self._addresses.items()})
         self._learn_member_ids()
-        self._taken = TakenMessages(cluster.folder.control_socket, "search")
+        self._taken = TakenMessages(cluster.folder.control_socket, "search", records_fates=self.records_fates)
         self._first = first
         self._highest_term = 0  # the newest term that any node may know
         self._rejoining: dict[str, TakenMessage | None] = {}  # restarted nodes, and the proposals with their names

@@ -9,7 +9,7 @@ SYSTEMS = {
         "hashicorp-raft",
         raft_is_read=True,
         searched=SearchedSystem(
-            "raftmon.driver.search.messages.spliced_network:InOrderNetwork",
+            "raftmon.driver.testing.stepping.spliced_network:InOrderNetwork",
             options={"heartbeat_ms": 4000, "election_ms": 4000},
             in_order=True,
         ),

@@ -6,7 +6,7 @@ import contextlib
 import time
 
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.search.messages.spliced_network import CONVERGE_S, MARK, InOrderNetwork
+from raftmon.driver.testing.stepping.spliced_network import CONVERGE_S, MARK, InOrderNetwork
 from raftmon.monitor.control.client import TakenMessage, TakenMessages
 from raftmon.setup.errors import RaftmonError
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftmon.driver.search.messages.spliced_network import SplicedNetwork
+from raftmon.driver.testing.stepping.spliced_network import SplicedNetwork
 
 
 class NatsNetwork(SplicedNetwork):

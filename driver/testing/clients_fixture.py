@@ -82,6 +82,7 @@ class TestClients:
         node. A cluster can have only one ``working`` block, because it has one set of keys. With ``fail_over``, a
         client uses the next node after a call without an answer, until its own node serves again.
         """
+        self._cluster._require_time("a workload", "call raft.propose, raft.write and raft.read")
         if pin is not None:
             names = [name.strip() for name in pin.split(",")] if isinstance(pin, str) else pin
             pin = ",".join(resolve_hosts(self._cluster, "the pin of clients.working", names))

@@ -55,6 +55,7 @@ from raftmon.driver.testing.client_host import find_client_host, keep_on_host, o
 from raftmon.driver.testing.grpc_tunnel import tunnel_grpc
 from raftmon.driver.testing.hosts import Names, flatten, resolve_host, resolve_hosts
 from raftmon.driver.testing.members_fixture import TestMembers
+from raftmon.driver.testing.observed_cluster import FrozenMode, ObservedCluster
 from raftmon.driver.testing.outcomes import LeaderHidden, note
 from raftmon.driver.testing.plain_writes import PlainWrites
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS, RecordedClient
@@ -132,6 +133,14 @@ class TestCluster:
         self._processes = itertools.count(FIRST_PROCESS)
         self._backups_ns: dict[Path, int] = {}  # when each was taken
         self._recorded: list[RecordedClient] = []
+
+    @property
+    def _frozen(self) -> FrozenMode | None:
+        return self.inner.frozen if isinstance(self.inner, ObservedCluster) else None
+
+    def _require_time(self, call: str, instead: str) -> None:
+        if self._frozen is not None:
+            raise InputError(f"{call} needs running time, and this test is frozen: {instead}")
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -268,6 +277,8 @@ class TestCluster:
         if (host := find_client_host()) is not None:
             keep_on_host(client, host)
         self.inner.own_client_hosts.add(host)
+        if self._frozen is not None:
+            self._frozen.adopt_client(client, node)
         return client
 
     def leader(self, timeout_s: float = 30.0, *, group: str | int | None = None) -> str:
@@ -359,6 +370,7 @@ class TestCluster:
 
     def move_leader(self, to: str, timeout_s: float = 30.0) -> str:
         """Make a node the leader, by a transfer or else by an election that only it can win. Return its name."""
+        self._require_time("cluster.move_leader", "call raft.elect")
         node = resolve_host(self, "cluster.move_leader", to)
         if node not in self.inner.alive():
             raise InputError(f"cluster.move_leader: {node} is not running: start it first")
@@ -377,6 +389,8 @@ class TestCluster:
         """
         if peers is not None:
             check_peers("cluster.kill", peers)
+        if peers == "silence":
+            self._require_time("a silent kill", "leave peers out")
         if signal in (SIGTERM, "SIGTERM", "TERM"):
             return self.stop(*nodes)
         if signal not in (SIGKILL, "SIGKILL", "KILL"):
@@ -389,6 +403,7 @@ class TestCluster:
         A node that still runs after ``grace_s`` is killed, by default after 30 s and two election timeouts. That fails
         the test if it had a quorum and at least 30 s.
         """
+        self._require_time("cluster.stop", "call raft.kill")
         if grace_s is None:
             grace_s = find_stop_grace_s(self.inner.adapter)
         return self._end("cluster.stop", "stopped", nodes, functools.partial(self._stop_host, grace_s=grace_s))
@@ -530,6 +545,7 @@ class TestCluster:
         ``flags`` are those of the tool that restores, such as ``--bump-revision=1000 --mark-compacted`` for etcd.
         If the restore undoes recorded writes, the checks of the history do not count.
         """
+        self._require_time("cluster.restore", "leave frozen=True out")
         self._require_backups("cluster.restore")
         path = Path(backup).expanduser().absolute()
         self.spent = True
@@ -549,6 +565,7 @@ class TestCluster:
 
     def pause(self, *nodes: Names) -> ActiveFault:
         """Stop nodes, or the programs on client hosts, with SIGSTOP until ``resume``."""
+        self._require_time("cluster.pause", "deliver nothing to the node, and do not let it tick")
         hosts = self._resolve_victims("cluster.pause", nodes, self._paused_as)
         newly_paused = [host for host in hosts if not self.inner.holds.is_paused_by_step(host)]
         for host in hosts:
@@ -588,6 +605,7 @@ class TestCluster:
         return self._cut("cluster.isolate", between(hosts, others - set(hosts)), how, hosts)
 
     def _cut(self, call: str, links: Iterable[Link], how: str, hosts: Sequence[str]) -> ActiveFault:
+        self._require_time(call, "drop single messages, with raft.drop or raft.only")
         links = frozenset(link for link in links if link.source != link.target)
         if not links:
             raise InputError(f"{call} would cut no link, because it leaves no host on one of the sides")
@@ -624,6 +642,7 @@ class TestCluster:
         """
         if not isinstance(name, str):
             raise InputError(f"cluster.fault: {name!r} is not a fault's name (`raftmon list faults` has them)")
+        self._require_time("cluster.fault", "use raft.drop, raft.kill and raft.restart")
         place = find_caller()
         name, written = fault_and_options(name, functools.partial(fault_kind, nodes=self.nodes))
         texts = {**written, **{option: str(value) for option, value in options.items()}}

@@ -15,6 +15,8 @@ from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.mechanisms import Peers
 
+_ADDING = ("add", "add-python", "set")
+
 
 class TestMonitor(MonitorClient):
     """The fixture ``monitor``: rules and counters of the running monitor, over its own connection."""
@@ -40,6 +42,12 @@ class TestMonitor(MonitorClient):
         watched = {"script": True, "match": match} if match else None if is_python(rule) else rule
         self._cluster.activity.warnings.watch_rule(name, watched)
         return name
+
+    def _ask(self, operation: str, **fields: Any) -> Any:
+        result = super()._ask(operation, **fields)
+        if operation in _ADDING and self._cluster._frozen is not None:
+            self._cluster._frozen.check_rules()
+        return result
 
     def when(self, trigger: str, rule: Rule | None = None) -> str:
         name = super().when(trigger, rule)

@@ -52,6 +52,7 @@ with deferred_imports():
     from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
     from raftmon.driver.testing.cluster_slot import ClusterSlot
     from raftmon.driver.testing.features import report_parting_crashes
+    from raftmon.driver.testing.frozen.fixture import FrozenRaft
     from raftmon.driver.testing.monitor_fixture import TestMonitor
     from raftmon.driver.testing.steering.fixture import TestRaft
     from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
@@ -283,12 +284,13 @@ def history(cluster: Any) -> Any:
 def raft(_steering: Any) -> Iterator[Any]:
     """Return the steering of a cluster with equal logs (raftmon.driver.testing.steering.fixture.TestRaft)."""
     with _steering.choose_group_of_keys():
-        _steering.settle()
+        _steering.prepare()
         yield _steering
 
 
 @pytest.fixture
-def _steering(cluster: Any, monitor: Any) -> Iterator[Any]:
+def _steering(request: pytest.FixtureRequest, cluster: Any, monitor: Any) -> Iterator[Any]:
     """Marks a test's cluster as steered. The name ``raft`` cannot, because a user's own fixture may have it."""
-    with contextlib.closing(TestRaft(cluster, monitor)) as steering:
+    steering_class = FrozenRaft if options.read_markers(request.node).get("frozen") else TestRaft
+    with contextlib.closing(steering_class(cluster, monitor)) as steering:
         yield steering

@@ -26,7 +26,7 @@ from raftmon.monitor.control.possible_rules import check_rules
 from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.scripts import script_code
 from raftmon.setup.disks import disk
-from raftmon.setup.errors import RaftmonError
+from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.registry import whole_path
 from raftmon.setup.process.limits import START_S, check_start_timeout
 from raftmon.setup.util.secret_variables import hide_value
@@ -55,6 +55,7 @@ _PLUGIN_OPTIONS = (
     "attempts",
     "configure",
     "steered",
+    "frozen",
     "thorough",
     "needs_registers",
 )
@@ -97,6 +98,8 @@ def plan_cluster(options: Mapping[str, Any]) -> tuple[ClusterSpec, Adapter]:
     start_s = duration_s(str(options.get("start_timeout", START_S)), "--start-timeout")
     check_start_timeout(start_s)
 
+    if options.get("frozen") and not options.get("steered"):
+        raise InputError("frozen=True is a mode of the fixture raft: give the test the parameter raft")
     adapter, adapter_options = choose_adapter(options)
     if options.get("steered"):
         if reason := why_not_steerable(spoken_codec(adapter, options.get("codecs", ()))):

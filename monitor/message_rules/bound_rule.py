@@ -7,6 +7,7 @@ node that received it requests votes.
 from __future__ import annotations
 
 import itertools
+import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -34,7 +35,7 @@ class KeptMessage:
 
     ``item`` is what the stage needs to deliver it, besides the header. If an agent delivers the message, that is a
     snapshot's database or None. Otherwise it is (direction of the stream, the message's bytes). ``lost`` means that it
-    will never be delivered. ``gate`` is the rule that keeps it.
+    will never be delivered. ``gate`` is the rule that keeps it. It ``was_given`` if a program has had it delivered.
     """
 
     since_ns: int
@@ -43,6 +44,7 @@ class KeptMessage:
     item: Any = None
     lost: bool = False
     gate: RuleGate | None = None
+    was_given: bool = False
 
     def report_failure(self, reason: str) -> None:
         """Count that the rule's action on this message failed; see ``RuleGate.could_not_act``."""
@@ -230,6 +232,7 @@ class MessageTable:
         self._send: Send | None = None  # writes to the program that takes the messages, if there is one
         self._group = ""  # the prefix of the Raft groups whose messages it takes
         self._takes = True
+        self.records_fates = False  # whether the recording shows taken messages as held, and then as delivered or lost
         self._kept: dict[int, KeptMessage] = {}  # by number, the oldest first
         self._unsent: deque[bytes] = deque()  # lines that did not fit into its connection yet
         self._unsent_bytes = 0
@@ -243,7 +246,9 @@ class MessageTable:
     def __len__(self) -> int:
         return len(self._kept)
 
-    def begin(self, send: Send, answer: bytes, group: str = "", *, takes: bool = True) -> None:
+    def begin(
+        self, send: Send, answer: bytes, group: str = "", *, takes: bool = True, records_fates: bool = False
+    ) -> None:
         """Take messages of the Raft groups whose names begin with ``group``, after ``answer`` was sent.
 
         With ``takes=False``, only stops are reported. Raises InputError if another program holds the table.
@@ -253,6 +258,7 @@ class MessageTable:
         self._send = send
         self._group = group
         self._takes = takes
+        self.records_fates = records_fates
         self._send_line(answer)
 
     def end(self, send: Send | None = None) -> None:
@@ -295,6 +301,7 @@ class MessageTable:
             raise InputError(f"message {number} is not held: it was given or lost, or never taken")
         if not keep:
             del self._kept[number]
+        message.was_given = True
         self._deliver(message)
 
     def lose(self, numbers: Iterable[int] | None = None) -> int:
@@ -304,6 +311,8 @@ class MessageTable:
             if (message := self._kept.pop(number, None)) is not None:
                 message.lost = True
                 self.on_lost(message)
+                if not message.was_given:
+                    message.head.report_delivery(time.monotonic_ns(), has_arrived=False)
         return before - len(self._kept)
 
     def _send_line(self, line: bytes) -> None:
@@ -348,4 +357,5 @@ def _describe_taken(number: int, message: KeptMessage) -> dict[str, Any]:
         "group": head.group,
         "raw": (head.raw or b"").hex(),
         "reject": bool(head.reject),
+        "time_ns": message.since_ns,
     }

@@ -38,6 +38,9 @@ WAITS_ITS_TURN = "waits its turn"
 SAME = "same edit as before"
 """The comment if an edit continues in another packet, or is repeated. It refers to no other message."""
 
+STEPPING = "(stepping)"
+"""The name in place of a rule's, if a frozen test or ``raftmon step`` holds a message."""
+
 UNCHANGED = "accept"
 """The monitor's line for a user's verdict that lets the packet pass as it is."""
 

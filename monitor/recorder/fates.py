@@ -18,7 +18,7 @@ from raftmon.monitor.packets.view import ACK, RST, SYN
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import RaftMessage, StreamPosition
-from raftmon.monitor.raft.treatment import REMOVALS, Fate, ForgedMessage, RuleEffect, Treatment, TreatmentStep
+from raftmon.monitor.raft.treatment import REMOVALS, STEPPING, Fate, ForgedMessage, RuleEffect, Treatment, TreatmentStep
 from raftmon.monitor.recorder.followed_stream import FollowedStream, LoggedMessage
 
 _MAX_STREAMS = 8192
@@ -258,6 +258,8 @@ class FateLog:
             row.is_removed = True
             if has_arrived:
                 self._set_fate(row, Fate.LATE, late_ns)
+                if row.treatment is not None and any(step.rule == STEPPING for step in row.treatment.steps):
+                    row.delivered = True  # every message of a frozen cluster waits first
             else:
                 self._set_fate(row, Fate.LOST)
         elif has_arrived:

@@ -143,6 +143,13 @@ class BoardWriter:
         except OSError:
             return True  # requests cannot be seen: always decode
 
+    def is_wanted_at_once(self) -> bool:
+        """Whether a reader has called ``want_at_once``."""
+        try:
+            return os.stat(self._wanted).st_size > 0
+        except OSError:
+            return False
+
     def close(self) -> None:
         """Delete both files, because the recording is complete."""
         os.close(self._file)

@@ -60,7 +60,9 @@ class _DecodingPolicy:
     """
 
     def __init__(self, board: BoardWriter | None, *, waits: bool) -> None:
-        self._board = board if waits else None
+        self._board = board
+        self._waits = waits
+        self.at_once = False  # whether each message is also stored without delay
         self._idle_cpu = cpu.IdleMeter(enough=_ENOUGH_IDLE, little=_TOO_LITTLE_IDLE)
         self._next_sample_ns = 0
         self.now = self.gives_way = True
@@ -68,12 +70,16 @@ class _DecodingPolicy:
     def update(self, now_ns: int) -> None:
         """Decide whether to decode ``now`` and whether to run at a low priority, by idle CPU time and by requests."""
         if self._board is None:
-            return  # decoding is never postponed
+            return
+        self.at_once = self._board.is_wanted_at_once()
+        if not self._waits:  # decoding is never postponed
+            self.gives_way = not self.at_once
+            return
         if now_ns >= self._next_sample_ns:
             self._idle_cpu.look()
             self._next_sample_ns = now_ns + _IDLE_SAMPLE_NS
 
-        wanted = self._board.wanted(_WANTED_S)
+        wanted = self.at_once or self._board.wanted(_WANTED_S)
         self.now = self._idle_cpu.enough or wanted
         self.gives_way = self._idle_cpu.enough and not wanted
 
@@ -119,7 +125,7 @@ def record(
             behind_until_ns = now_ns + _HURRY_NS
         priority.behind(now_ns < behind_until_ns or not policy.gives_way)
 
-        if now_ns >= next_tick:
+        if now_ns >= next_tick or (policy.at_once and (ready or busy)):
             policy.update(now_ns)
             recorder.tick(drained=not ready)
             next_tick = now_ns + int(_TICK_S * 1e9)

@@ -57,17 +57,17 @@ class ProcessMemory:
             raise ClockError(f"the memory of process {self._pid} cannot be written: {error.strerror}") from error
 
 
-# Two offsets in ns (wall, monotonic), then three functions: each makes the system call and adds the offset of its
-# clock to what came back. Assembled from tests/setup/clock_stub.s, with which a test compares it.
+# Two offsets in ns (wall, monotonic) and a fixed monotonic time, then three functions. Each makes the system call and
+# adds the offset of its clock, unless that clock is fixed. A test compares it with tests/setup/process/clock_stub.s.
 _STUB: Final = bytes.fromhex(
-    "00000000000000000000000000000000b8e40000000f0585c075574c8b05deffffff85ff742683ff05742183ff0b741c"
-    "4c8b05d1ffffff83ff01741083ff04740b83ff06740683ff077401c34d85c0742148690600ca9a3b480346084c01c0b9"
-    "00ca9a3b489948f7f94889064889560831c0c30f1f440000b8600000000f0585c0753e4885ff743948690740420f0048"
-    "0347084869c0e80300004803055fffffffb900ca9a3b489948f7f94889074889d0b9e8030000489948f7f94889470831"
-    "c0c3660f1f440000574883ec1031ff4889e6b8e40000000f054869042400ca9a3b480344240848030513ffffffb900ca"
-    "9a3b489948f7f94883c4105f4885ff7403488907c3"
+    "000000000000000000000000000000000000000000000000b8e40000000f0585c075634c8b05d6ffffff85ff743283ff"
+    "05742d83ff0b74284c8b05c9ffffff83ff01741083ff04740b83ff06740683ff077401c3488b05b5ffffff4885c07513"
+    "4d85c0742148690600ca9a3b480346084c01c0b900ca9a3b489948f7f94889064889560831c0c390b8600000000f0585"
+    "c0753e4885ff743948690740420f00480347084869c0e80300004803054fffffffb900ca9a3b489948f7f94889074889"
+    "d0b9e8030000489948f7f94889470831c0c3660f1f440000574883ec1031ff4889e6b8e40000000f054869042400ca9a"
+    "3b480344240848030503ffffffb900ca9a3b489948f7f94883c4105f4885ff7403488907c3"
 )
-_STUB_ENTRY_POINTS: Final = {"__vdso_clock_gettime": 0x10, "__vdso_gettimeofday": 0x78, "__vdso_time": 0xC8}
+_STUB_ENTRY_POINTS: Final = {"__vdso_clock_gettime": 0x18, "__vdso_gettimeofday": 0x88, "__vdso_time": 0xD8}
 _JUMP: Final = b"\xe9"  # followed by the distance from the instruction's end
 _OFFSETS_BYTES: Final = 16  # the two clock offsets at the stub's beginning
 _JUMP_BYTES: Final = 5
@@ -153,11 +153,16 @@ class ShiftedClocks:
         self._rewrite(jumps)
         self._patched = True
 
+    def fix_monotonic(self, time_ns: int) -> None:
+        """Let the monotonic clock always show this time, or with 0 run again. Call it after ``shift``."""
+        self._write(self._stub_offset + _OFFSETS_BYTES, struct.pack("<q", time_ns))
+
     def restore(self) -> None:
         """Restore the machine's clocks and the original code. Does nothing if the process has ended."""
         if self._patched:
             with contextlib.suppress(ClockError):
                 self._write(self._stub_offset, bytes(_OFFSETS_BYTES))  # set both offsets to 0
+                self.fix_monotonic(0)
                 self._rewrite({at: self._original_code[name] for name, at in self._functions.items()})
             self._patched = False
 

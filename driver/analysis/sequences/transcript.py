@@ -57,7 +57,7 @@ def format_transcript(
 
     first_leaders = _find_first_leaders(recorded)
     names = {} if options.keeps_names else _name_by_role(first_leaders, rounds)
-    writer = _Writer(names, options)
+    writer = TranscriptWriter(names, options)
     for heartbeat in first_leaders:
         yield from writer.write_roles(heartbeat)
     for item in items if options.keeps_order else _sort_rounds(rounds, names):
@@ -65,7 +65,7 @@ def format_transcript(
             yield writer.write_note(item)
         else:
             yield from writer.write_roles(item)
-            yield writer.write_message(item)
+            yield writer.write_message(item, describe_fate(item))
 
 
 def _find_first_leaders(messages: Sequence[Message]) -> list[Message]:
@@ -90,7 +90,7 @@ def _name_by_role(first_leaders: Sequence[Message], rounds: Sequence[Round | Nod
             is_candidate = kind in _CANDIDATE_KINDS and not first_leaders
             letters.setdefault(message["from"], "L" if kind in LEADER_KINDS else "C" if is_candidate else "F")
             for end in ("from", "to"):
-                deeds[message[end]].append((number, kind, end, _describe_fate(message), message["reject"]))
+                deeds[message[end]].append((number, kind, end, describe_fate(message), message["reject"]))
 
     counts: Counter[str] = Counter()
     names = {}
@@ -115,13 +115,14 @@ def _sort_rounds(rounds: Sequence[Round | NodeNote], names: Mapping[str, str]) -
         yield from sorted(item.responses, key=name_link)
 
 
-def _describe_fate(message: Message) -> str:
+def describe_fate(message: Message) -> str:
+    """Return a word for what a rule did to a message, or an empty text."""
     if message["action"] in _EFFECTS:
         return _EFFECTS[message["action"]]
     return {Fate.LOST: "lost", Fate.LATE: "late", Fate.UNKNOWN: "may be lost"}.get(message["arrival"], "")
 
 
-class _Writer:
+class TranscriptWriter:
     """Words the lines in their order. The first term of a group becomes 1, and its first index 0."""
 
     def __init__(self, names: Mapping[str, str], options: TranscriptOptions) -> None:
@@ -145,7 +146,15 @@ class _Writer:
         counted_index = self._count(group, "index", index)
         return f"{self._count(group, 'term', term)}/{counted_index}" if term else counted_index
 
+    def write_start(self, leader: str, term: int, index: int) -> str:
+        """Return the first line of the group without a name, and count from this term and index."""
+        self._zeros |= {("", "term"): term - 1, ("", "index"): index}
+        self._led_terms["", leader] = term
+        self._announced.add(("", leader, "leads", term))
+        return f"{self._name(leader)} leads term 1"
+
     def write_note(self, note: NodeNote) -> str:
+        """Return the line of a note."""
         if note.ends_process:
             self._led_terms = {key: term for key, term in self._led_terms.items() if key[1] != note.node}
         return f"{self._name(note.node)} {note.predicate}"
@@ -167,7 +176,8 @@ class _Writer:
                 self._led_terms[group, node] = term
             yield f"{self._name(node)} {verb} term {self._count(group, 'term', term)}{name_group(group)}"
 
-    def write_message(self, message: Message) -> str:
+    def write_message(self, message: Message, fate: str) -> str:
+        """Return the line of a message. ``fate`` is empty if it simply arrived."""
         group = message["group"]
         words = [f"{self._name(message['from'])}->{self._name(message['to'])}", message["kind"]]
         if group:
@@ -180,7 +190,7 @@ class _Writer:
         if message["kind"] in ("MsgHeartbeat", "MsgHeartbeatResp") and message["context"]:
             words.append("for a read")
         words += self._describe_entries(message)
-        if fate := _describe_fate(message):
+        if fate:
             words.append(f"[{fate}]")
         return neutral(" ".join(words))
 

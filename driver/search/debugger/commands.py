@@ -15,7 +15,7 @@ from typing import NamedTuple
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.search.debugger.session import FAULT, StepSession
 from raftmon.driver.search.debugger.view import describe_message
-from raftmon.driver.search.messages.steps import (
+from raftmon.driver.testing.stepping.steps import (
     ADD,
     AGAIN,
     BEAT,

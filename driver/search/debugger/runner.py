@@ -13,7 +13,6 @@ import msgspec
 
 from raftmon.adapters.registry import with_server
 from raftmon.driver.histories.event_writer import EventWriter
-from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.registry import plan_schedule
 from raftmon.driver.run.faults.schedule import PlannedFault, check_triggers
@@ -23,17 +22,17 @@ from raftmon.driver.search.debugger.commands import REGISTER, carry_out
 from raftmon.driver.search.debugger.console import Console, PageConsole, Terminal
 from raftmon.driver.search.debugger.faults import SessionFaults, check_faults, convert_times, own_time, remove_pauses
 from raftmon.driver.search.debugger.session import FAULT, StepSession
-from raftmon.driver.search.debugger.target import DebugTarget, SteppedNetwork, SteppedSystem
+from raftmon.driver.search.debugger.target import DebugTarget
 from raftmon.driver.search.engine.subject import Subject
-from raftmon.driver.search.messages.executor import ScheduleExecutor
 from raftmon.driver.search.messages.replay import steps_of
 from raftmon.driver.search.messages.scenario_file import write_history
-from raftmon.driver.search.messages.steps import parse_steps
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.testing.stepping.executor import ScheduleExecutor
+from raftmon.driver.testing.stepping.stepped_network import take_network
+from raftmon.driver.testing.stepping.steps import parse_steps
 from raftmon.monitor.message_rules.triggers import parse_trigger
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.plugins.names import by_name
 from raftmon.setup.plugins.registry import is_file
 from raftmon.setup.process.clocks import why_not_clocks
 from raftmon.setup.process.freezer.freezer import Freezer
@@ -44,7 +43,6 @@ _DURATION_S = 60.0
 """The length of the run that is assumed for faults without a time, or with a percentage."""
 _DATA_GROUPS = {"nats": "S-"}
 """The prefix of the Raft groups that hold data, if a system has others too."""
-_SPECIAL_NETWORKS = {"etcd": "raftmon.adapters.etcd.stepped:SteppedEtcd"}
 _MOST_STEPS = 100_000
 _PROCESSES_PER_SCHEDULE = 1000  # in the history
 
@@ -153,7 +151,7 @@ def run_session(plan: DebugPlan, console: Console, run: Run) -> None:
     with prompting(run), contextlib.ExitStack() as stack:
         freezer.prepare()
         stack.enter_context(_open_console(console, cluster.folder))
-        network = stack.enter_context(contextlib.closing(_take_network(cluster, groups)))
+        network = stack.enter_context(contextlib.closing(take_network(cluster, groups)))
         if network.clients is not None:
             client_pids.append(network.clients)
         executor = stack.enter_context(contextlib.closing(ScheduleExecutor(network, REGISTER)))
@@ -189,15 +187,6 @@ def _open_console(console: Console, folder: RunFolder) -> Iterator[None]:
         else:  # without a terminal, Ctrl-C ends the session
             signal.signal(signal.SIGINT, signal.getsignal(signal.SIGTERM))
         yield
-
-
-def _take_network(cluster: Cluster, groups: str) -> SteppedNetwork:
-    """Take control of the messages of the Raft groups with the prefix ``groups``."""
-    class_name = _SPECIAL_NETWORKS.get(cluster.adapter.name)
-    if class_name is None:
-        return SteppedSystem(cluster, groups)
-    network: SteppedNetwork = by_name(class_name)(cluster)
-    return network
 
 
 def _run_schedules(session: StepSession, executor: ScheduleExecutor, history: EventWriter) -> None:

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from raftmon.driver.quantities import counted
 from raftmon.driver.search.debugger.console import Console
 from raftmon.driver.search.debugger.faults import SessionFaults
-from raftmon.driver.search.debugger.target import DebugTarget, SteppedNetwork
+from raftmon.driver.search.debugger.target import DebugTarget
 from raftmon.driver.search.debugger.view import (
     RepeatableSteps,
     comes_anyway,
@@ -21,8 +21,9 @@ from raftmon.driver.search.debugger.view import (
     make_repeatable,
     swap_leader,
 )
-from raftmon.driver.search.messages.executor import ScheduleResult, Situation
-from raftmon.driver.search.messages.steps import AGAIN, GIVE, LOSE
+from raftmon.driver.testing.stepping.executor import ScheduleResult, Situation
+from raftmon.driver.testing.stepping.stepped_network import SteppedNetwork
+from raftmon.driver.testing.stepping.steps import AGAIN, GIVE, LOSE
 from raftmon.monitor.control.client import Stop, TakenMessage
 from raftmon.monitor.message_rules.triggers import Occasion, parse_trigger
 from raftmon.monitor.raft.message import MessageHead

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from raftmon.driver.analysis.account.present import read_present
-from raftmon.driver.search.messages.steps import AGAIN, DO, GIVE, LOSE
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.testing.stepping.steps import AGAIN, DO, GIVE, LOSE
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up

@@ -24,11 +24,11 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import RunPlan, make_plan
 from raftmon.driver.run.run import Run
 from raftmon.driver.search.faults.generator import Schedule, keeps_warm
-from raftmon.driver.search.messages.in_flight import FaultInterval, mark, states_since
 from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.results import CheckerRow, ExitKind
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.testing.stepping.in_flight import FaultInterval, mark, states_since
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import RaftmonError

@@ -17,8 +17,8 @@ from random import Random
 from typing import Any
 
 from raftmon.adapters.declarations import SearchedSystem
-from raftmon.driver.search.messages.executor import Situation
-from raftmon.driver.search.messages.steps import ADD, AGAIN, BEAT, DO, GIVE, KILL, LOSE, REMOVE, START, WAIT
+from raftmon.driver.testing.stepping.executor import Situation
+from raftmon.driver.testing.stepping.steps import ADD, AGAIN, BEAT, DO, GIVE, KILL, LOSE, REMOVE, START, WAIT
 
 AWAIT = "await"
 DEAF = "deaf"

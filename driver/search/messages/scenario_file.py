@@ -13,10 +13,10 @@ from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.scenarios.scenario import BEYOND_TCP, as_name, in_short, scenario_source
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.search.engine.subject import Subject
-from raftmon.driver.search.messages.controlled_network import PendingOperation
-from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor, ScheduleResult, check_wire
-from raftmon.driver.search.messages.steps import parse_steps
 from raftmon.driver.search.messages.systems import searched_system
+from raftmon.driver.testing.stepping.controlled_network import PendingOperation
+from raftmon.driver.testing.stepping.executor import RecordedSteps, ScheduleExecutor, ScheduleResult, check_wire
+from raftmon.driver.testing.stepping.steps import parse_steps
 from raftmon.setup.plugins.registry import seen_from
 
 _TRIES = 3

@@ -20,12 +20,12 @@ from raftmon.driver.search.engine.loop import Engine
 from raftmon.driver.search.engine.records import Candidate, Finding, SearchResult, Slot, Trial
 from raftmon.driver.search.engine.search import Search
 from raftmon.driver.search.engine.triage import Triage
-from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor, ScheduleResult, check_wire
 from raftmon.driver.search.messages.generator import GeneratedSchedule, ScheduleGenerator, ScheduleParameters
 from raftmon.driver.search.messages.records import POLICY, ClusterRequest, ClusterResult, FoundSchedule
 from raftmon.driver.search.messages.scenario_file import format_scenario
-from raftmon.driver.search.messages.steps import DO
 from raftmon.driver.search.messages.systems import searched_system
+from raftmon.driver.testing.stepping.executor import RecordedSteps, ScheduleExecutor, ScheduleResult, check_wire
+from raftmon.driver.testing.stepping.steps import DO
 from raftmon.driver.trials.removal import ListRemoval
 from raftmon.driver.trials.repeats import Repeats
 from raftmon.driver.trials.shrinker import Shrinker

@@ -19,7 +19,7 @@ from raftmon.setup.util.file_names import has_suffix
 _NODES = 3
 _OWN = SearchedSystem()
 """A system with the user's own adapter."""
-_OWN_IN_ORDER = SearchedSystem("raftmon.driver.search.messages.spliced_network:InOrderNetwork", in_order=True)
+_OWN_IN_ORDER = SearchedSystem("raftmon.driver.testing.stepping.spliced_network:InOrderNetwork", in_order=True)
 """A system whose codec requires that no message of a connection is missing."""
 
 SEARCHED: Mapping[str, SearchedSystem] = {name: kind.searched for name, kind in SYSTEMS.items() if kind.searched}

@@ -19,15 +19,15 @@ from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
 from raftmon.driver.run.run import Run
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.search.incidents import NOT_RECOVERED, SearchIncident, read_broken_rules
-from raftmon.driver.search.messages.executor import ScheduleExecutor
-from raftmon.driver.search.messages.quiescence import pin_to_one_cpu
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, ReplayRequest, ReplayRun, StopSignal
 from raftmon.driver.search.messages.search import FixedSchedule, MessageSearch
-from raftmon.driver.search.messages.steps import parse_steps
 from raftmon.driver.search.messages.systems import make_spec, searched_system
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.testing.stepping.executor import ScheduleExecutor
+from raftmon.driver.testing.stepping.quiescence import pin_to_one_cpu
+from raftmon.driver.testing.stepping.steps import parse_steps
 from raftmon.driver.trials.sandbox_worker import SandboxWorker, tell
 from raftmon.driver.trials.worker import Say, Worker, WorkerSite
 from raftmon.setup.errors import RaftmonError

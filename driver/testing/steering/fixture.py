@@ -107,6 +107,13 @@ class TestRaft(SteeredNetwork):
             not_applicable(f"the keys are spread over {len(groups)} Raft groups, and the test needs them in one")
         return choose_group(min(groups, default=None))
 
+    def prepare(self) -> None:
+        """Bring the cluster into the state in which a test begins."""
+        inner = self.cluster.inner
+        hosts = [inner.topology.host(node) for node in inner.alive()]
+        self.until(lambda: hooks(inner.adapter).has_finished_start(hosts, _REQUEST_S), "the system's own first entries")
+        self.settle()
+
     @names_rules
     def settle(self) -> None:
         """Let all messages arrive until the running nodes have equal logs. Set ``nodes``, ``term`` and ``index``."""

@@ -46,6 +46,12 @@ def want(folder: Path) -> None:
         os.utime(folder / WANTED)
 
 
+def want_at_once(folder: Path, *, is_wanted: bool) -> None:
+    """Have the recorder store each message as soon as it gets it, or end that. It notices within 0.1 s."""
+    with contextlib.suppress(OSError):
+        os.truncate(folder / WANTED, int(is_wanted))
+
+
 class LiveConnection(sqlite3.Connection):
     """A connection whose queries request current messages from the recorder."""
 

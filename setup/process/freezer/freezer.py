@@ -364,9 +364,15 @@ class Freezer:
         if self.frozen:
             for process in self._stopped:
                 if not stands_still(process.pid):
-                    _signal(process.pid, signal.SIGSTOP)
-                    _wait_until_stopped(process.pid)
+                    send_signal(process.pid, signal.SIGSTOP)
+                    wait_until_stopped(process.pid)
                     process.finish_clock_reads()
+
+    def advance(self, pids: Collection[int], duration_ns: int) -> None:
+        """Move the monotonic clocks and the timers of some frozen processes ahead. They notice at the next ``thaw``."""
+        for process in self._stopped:
+            if process.pid in pids:
+                process.advance(duration_ns)
 
     def thaw(self) -> None:
         """Resume the processes, with clocks that skip the pause. Does nothing if they are not frozen."""
@@ -387,7 +393,7 @@ class Freezer:
         paused = self._paused()  # these were stopped independently, and stay so
         for process in self._stopped:
             if process.pid not in paused:
-                _signal(process.pid, signal.SIGCONT)
+                send_signal(process.pid, signal.SIGCONT)
         self._stopped = []
 
 
@@ -403,7 +409,7 @@ class _HeldProcess:
         self._behind_ns = 0
         self._timers: list[HeldTimer] = []
         self._with_libc = has_glibc(pid)
-        if not self._with_libc and not _is_go(pid):
+        if not self._with_libc and not is_go(pid):
             raise _refusal(pid, "it is neither a Go program nor on glibc, so the kernel would end its waits too early")
 
         was_stopped = stands_still(pid)
@@ -412,8 +418,8 @@ class _HeldProcess:
             self._clocks.shift(wall_ns=-total_ns, monotonic_ns=0)
             self._code_ranges = [self._clocks.code_range()]
             if self._with_libc:
-                _signal(pid, signal.SIGSTOP)
-                _wait_until_stopped(pid)
+                send_signal(pid, signal.SIGSTOP)
+                wait_until_stopped(pid)
                 self._code_ranges.append(keep_deadlines(pid, self._clocks.offsets_at))
         except ClockError as error:
             if not _is_alive(pid):
@@ -421,7 +427,7 @@ class _HeldProcess:
             raise _refusal(pid, str(error)) from error
         finally:
             if self._with_libc and not was_stopped:
-                _signal(pid, signal.SIGCONT)
+                send_signal(pid, signal.SIGCONT)
 
     def is_patched(self) -> bool:
         """Whether our code is still there: a program that begins another one (execve) has a new memory."""
@@ -435,9 +441,9 @@ class _HeldProcess:
         was_resumed = False
         while self._is_reading_clock():
             was_resumed = True
-            _signal(self.pid, signal.SIGCONT)
-            _signal(self.pid, signal.SIGSTOP)
-            _wait_until_stopped(self.pid)
+            send_signal(self.pid, signal.SIGCONT)
+            send_signal(self.pid, signal.SIGSTOP)
+            wait_until_stopped(self.pid)
         return was_resumed
 
     def hold_timers(self) -> bool:
@@ -466,6 +472,11 @@ class _HeldProcess:
         if self._with_libc:
             end_waits(self.pid)
 
+    def advance(self, duration_ns: int) -> None:
+        """Let so much of the current pause count as time that has passed."""
+        self._behind_ns -= duration_ns
+        self._timers = [timer._replace(at_ns=timer.at_ns - duration_ns) for timer in self._timers]
+
     def subtract_pause(self, since_ns: int, until_ns: int, total_ns: int) -> None:
         """Subtract the pause from ``since_ns`` to ``until_ns`` from the clocks, and arm the timers again."""
         self._behind_ns += until_ns - since_ns
@@ -479,9 +490,9 @@ class _HeldProcess:
 def _stop(processes: Collection[_HeldProcess]) -> int:
     """Stop processes and their timers, and return the time from which all are stopped (CLOCK_MONOTONIC)."""
     for process in processes:
-        _signal(process.pid, signal.SIGSTOP)
+        send_signal(process.pid, signal.SIGSTOP)
     for process in processes:
-        _wait_until_stopped(process.pid)
+        wait_until_stopped(process.pid)
     since_ns = time.monotonic_ns()  # the following steps are part of the pause
     for process in processes:
         if process.finish_clock_reads():  # it ran again briefly, so the pause begins later
@@ -491,12 +502,14 @@ def _stop(processes: Collection[_HeldProcess]) -> int:
     return since_ns
 
 
-def _signal(pid: int, number: signal.Signals) -> None:
+def send_signal(pid: int, number: signal.Signals) -> None:
+    """Signal a process, unless it has ended."""
     with contextlib.suppress(ProcessLookupError):
         os.kill(pid, number)
 
 
-def _wait_until_stopped(pid: int) -> None:
+def wait_until_stopped(pid: int) -> None:
+    """Wait until all threads of a process have stopped or ended. Raises RaftmonError."""
     if not until(lambda: stands_still(pid), _LONGEST_STOP_S, _POLL_S):
         raise RaftmonError(f"process {pid} ({_name(pid)}) did not stop within {_LONGEST_STOP_S:g} s")
 
@@ -522,7 +535,7 @@ def _refusal(pid: int, why: str) -> InputError:
     )
 
 
-def _is_go(pid: int) -> bool:
+def is_go(pid: int) -> bool:
     """Whether Go's linker has left its note at the beginning of the program, where Go's own tools look for it."""
     with contextlib.suppress(OSError), open(f"/proc/{pid}/exe", "rb") as program:
         return _GO_NOTE in program.read(_GO_LOOKS_BYTES)

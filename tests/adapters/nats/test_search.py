@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftmon.adapters.nats.network import NatsNetwork
-from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor
+from raftmon.driver.testing.stepping.executor import RecordedSteps, ScheduleExecutor
 
 pytestmark = [pytest.mark.servers, pytest.mark.cluster(system="nats")]
 

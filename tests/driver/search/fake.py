@@ -10,10 +10,10 @@ from typing import Any
 
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.search.engine.subject import Subject
-from raftmon.driver.search.messages.controlled_network import PendingOperation, Start
-from raftmon.driver.search.messages.executor import ScheduleExecutor
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult
 from raftmon.driver.search.messages.search import MessageSearch
+from raftmon.driver.testing.stepping.controlled_network import PendingOperation, Start
+from raftmon.driver.testing.stepping.executor import ScheduleExecutor
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.setup.errors import RaftmonError
 

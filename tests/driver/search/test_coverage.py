@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftmon.driver.search.messages.in_flight import FaultInterval, ObservedNode, abstract, mark, states_since
+from raftmon.driver.testing.stepping.in_flight import FaultInterval, ObservedNode, abstract, mark, states_since
 
 ROLES = st.sampled_from(["leader", "follower", "candidate"])
 NODES = st.lists(st.builds(ObservedNode, ROLES, st.integers(1, 4), st.integers(0, 30), st.integers(0, 30)), min_size=1)

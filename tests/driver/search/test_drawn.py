@@ -8,11 +8,11 @@ from random import Random
 import pytest
 
 from raftmon.driver.search.corpus import Corpus, lock_corpus
-from raftmon.driver.search.messages.executor import ScheduleExecutor
 from raftmon.driver.search.messages.generator import GeneratedSchedule, ScheduleGenerator, ScheduleParameters
-from raftmon.driver.search.messages.in_flight import WireStates
 from raftmon.driver.search.messages.systems import SEARCHED
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.testing.stepping.executor import ScheduleExecutor
+from raftmon.driver.testing.stepping.in_flight import WireStates
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.setup.errors import InputError
 from tests.driver.search.fake import FakeNetwork, search_fake

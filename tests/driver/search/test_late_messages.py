@@ -6,11 +6,11 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor, ScheduleResult, Situation
 from raftmon.driver.search.messages.generator import PctScheduler, ScheduleParameters, drawn_writes
-from raftmon.driver.search.messages.in_flight import InFlightMessages
-from raftmon.driver.search.messages.steps import RelativeNames
 from raftmon.driver.search.messages.systems import searched_system
+from raftmon.driver.testing.stepping.executor import RecordedSteps, ScheduleExecutor, ScheduleResult, Situation
+from raftmon.driver.testing.stepping.in_flight import InFlightMessages
+from raftmon.driver.testing.stepping.steps import RelativeNames
 from raftmon.monitor.control.client import TakenMessage
 from tests.driver.search.fake import FakeNetwork
 

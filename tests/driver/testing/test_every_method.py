@@ -40,7 +40,7 @@ WITHOUT_HOSTS = {
     "load": "await_compaction await_recovery check_progress close end_faults restore_rules wait",
     "raft": """advance_term allow_all begin broken catch_up close heal_at_end kept list_unread_types need
         need_all_read need_asked new_key now release remove_rules require_awaited settle term_before until wait_held
-        within choose_group_of_keys describe_power_cuts""",
+        within prepare choose_group_of_keys describe_power_cuts""",
 }
 HOST_PARAMETERS = {"node", "nodes", "host", "hosts", "leader", "follower", "to", "among", "pin", "line", "rule"}
 

@@ -1,6 +1,7 @@
 .text
 wall: .quad 0
 mono: .quad 0
+fixed: .quad 0
 gettime:
   mov $228,%eax
   syscall
@@ -15,20 +16,23 @@ gettime:
   je 1f
   mov mono(%rip),%r8
   cmp $1,%edi
-  je 1f
+  je 2f
   cmp $4,%edi
-  je 1f
+  je 2f
   cmp $6,%edi
-  je 1f
+  je 2f
   cmp $7,%edi
-  je 1f
+  je 2f
   ret
+2: mov fixed(%rip),%rax
+  test %rax,%rax
+  jnz 3f
 1: test %r8,%r8
   jz 9f
   imul $1000000000,(%rsi),%rax
   add 8(%rsi),%rax
   add %r8,%rax
-  mov $1000000000,%ecx
+3: mov $1000000000,%ecx
   cqto
   idiv %rcx
   mov %rax,(%rsi)

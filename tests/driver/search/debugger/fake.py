@@ -14,8 +14,8 @@ from raftmon.driver.search.debugger.console import Console, Script
 from raftmon.driver.search.debugger.faults import SessionFaults
 from raftmon.driver.search.debugger.session import StepSession
 from raftmon.driver.search.debugger.view import NodeView
-from raftmon.driver.search.messages.executor import ScheduleExecutor, ScheduleResult
-from raftmon.driver.search.messages.steps import parse_steps
+from raftmon.driver.testing.stepping.executor import ScheduleExecutor, ScheduleResult
+from raftmon.driver.testing.stepping.steps import parse_steps
 from raftmon.monitor.control.client import Stop, TakenMessage
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.eventlog import open_event_log

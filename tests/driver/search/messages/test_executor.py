@@ -9,8 +9,10 @@ import pytest
 
 from raftmon.driver.analysis.verdict.invariants import RuleViolation
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.search.messages.controlled_network import PendingOperation
-from raftmon.driver.search.messages.executor import (
+from raftmon.driver.search.messages.generator import PAUSE, PctScheduler, ScheduleParameters, drawn_program
+from raftmon.driver.search.messages.systems import SEARCHED
+from raftmon.driver.testing.stepping.controlled_network import PendingOperation
+from raftmon.driver.testing.stepping.executor import (
     RecordedSteps,
     ScheduleExecutor,
     ScheduleResult,
@@ -18,10 +20,8 @@ from raftmon.driver.search.messages.executor import (
     _has_stale_read,
     check_wire,
 )
-from raftmon.driver.search.messages.generator import PAUSE, PctScheduler, ScheduleParameters, drawn_program
-from raftmon.driver.search.messages.in_flight import InFlightMessages
-from raftmon.driver.search.messages.steps import RelativeNames, parse_steps
-from raftmon.driver.search.messages.systems import SEARCHED
+from raftmon.driver.testing.stepping.in_flight import InFlightMessages
+from raftmon.driver.testing.stepping.steps import RelativeNames, parse_steps
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.setup.errors import InputError, RaftmonError
 from tests.driver.search.fake import FakeNetwork, FakeOperation, search_fake

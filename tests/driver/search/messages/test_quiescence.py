@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftmon.driver.search.messages.quiescence import QuiescenceWatcher, pin_to_one_cpu
+from raftmon.driver.testing.stepping.quiescence import QuiescenceWatcher, pin_to_one_cpu
 from raftmon.testing import eventually
 
 WORKS = """

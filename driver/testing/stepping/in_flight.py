@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from raftmon.driver.search.messages.steps import RelativeNames
+from raftmon.driver.testing.stepping.steps import RelativeNames
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.monitor.raft.message import LEADER_KINDS, STEADY_KINDS
 

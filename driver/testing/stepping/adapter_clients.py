@@ -12,7 +12,7 @@ import orjson
 
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.search.messages.controlled_network import PendingOperation
+from raftmon.driver.testing.stepping.controlled_network import PendingOperation
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.python_child import module_command
 
@@ -28,7 +28,7 @@ class AdapterClients:
         with (folder / "asked.log").open("wb") as log:
             self._process = cluster.launch(
                 host,
-                module_command("raftmon.driver.search.messages.client_process"),
+                module_command("raftmon.driver.testing.stepping.client_process"),
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,

@@ -15,10 +15,11 @@ from raftmon.driver.checkers.linearizability.search import search
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.search.messages.controlled_network import ControlledNetwork, PendingOperation
-from raftmon.driver.search.messages.in_flight import InFlightMessages
-from raftmon.driver.search.messages.quiescence import QuiescenceWatcher
-from raftmon.driver.search.messages.steps import (
+from raftmon.driver.testing.stepping.controlled_network import ControlledNetwork, PendingOperation
+from raftmon.driver.testing.stepping.in_flight import InFlightMessages
+from raftmon.driver.testing.stepping.quiescence import QuiescenceWatcher
+from raftmon.driver.testing.stepping.stepped_cluster import SteppedCluster
+from raftmon.driver.testing.stepping.steps import (
     AGAIN,
     BEAT,
     CHANGES,
@@ -154,13 +155,12 @@ class ScheduleExecutor:
         self._local_reads = local_reads
         self._schedule_count = 0
         self.played = ScheduleResult()
-        self._quiescence = QuiescenceWatcher(on_disk=network.on_disk)
-        self._quiescence.watch(network.pids())
+        self._cluster = SteppedCluster(network, QuiescenceWatcher(on_disk=network.on_disk), network.pids)
         network.converge()
 
     def close(self) -> None:
         """Stop watching the processes."""
-        self._quiescence.close()
+        self._cluster.close()
 
     def play(self, chooser: Chooser, most_steps: int = MOST_STEPS) -> ScheduleResult:
         """Run a schedule, make all logs equal again, and check the results. Raises RaftmonError if that fails."""
@@ -170,7 +170,7 @@ class ScheduleExecutor:
         key = (
             f"{self._key_prefix}{self._schedule_count}"  # an unused key makes the schedule independent of earlier ones
         )
-        self._quiescence.watch()  # the nodes may have new threads
+        self._cluster.watch_threads()  # the nodes may have new threads
         self._clear_late_messages()
 
         deaths = self._execute_steps(chooser, most_steps, result, key)
@@ -182,7 +182,7 @@ class ScheduleExecutor:
 
         deaths += self._converge()
         if deaths or any(step.startswith(KILL) for step in result.steps):
-            self._quiescence.watch(self._network.pids())  # restarted nodes have new processes
+            self._cluster.watch_processes()  # restarted nodes have new processes
 
         result.ends = self._network.ends(key)  # a final read through each node
         self._check(result, deaths)
@@ -250,7 +250,7 @@ class ScheduleExecutor:
         for _ in range(_LATE_ROUNDS):
             start = self._network.start
             late = InFlightMessages(RelativeNames(start.term, start.index), beats=self._network.beats)
-            late_names = self._settle(late)
+            late_names = self._cluster.settle(late.add, _SETTLED_S)
             if not late_names:
                 return
 
@@ -276,7 +276,7 @@ class ScheduleExecutor:
             return
 
         result.copied |= is_copy
-        new_messages = self._settle(flight)
+        new_messages = self._cluster.settle(flight.add, _SETTLED_S)
         responses = [str(request) for request in result.requests if not request.ended and request.poll()]
         result.states.add(flight.state())
         result.trace.append("; ".join(sorted(new_messages) + responses))
@@ -304,7 +304,7 @@ class ScheduleExecutor:
                 return False
             self._network.revive(operand)
             flight.started(operand)
-            self._quiescence.watch(self._network.pids())
+            self._cluster.watch_processes()
             return True
         return self._move_message(verb, operand, flight, result)
 
@@ -351,25 +351,6 @@ class ScheduleExecutor:
             self._network.wait(left_s)
             flight.add(self._network.new())
         return message
-
-    def _settle(self, flight: InFlightMessages) -> list[str]:
-        """Wait until all processes sleep and no new message comes. Return the names of the new messages."""
-        names: list[str] = []
-        now_s = time.monotonic()
-
-        deadline = now_s + _SETTLED_S
-        naps_end_s = now_s + self._network.naps_s
-        while True:
-            self._quiescence.reached(deadline - now_s)
-            new_names = flight.add(self._network.new())
-            names += new_names
-            now_s = time.monotonic()
-            # A node that polls may sleep although it has work, so wait for one more nap after each message.
-            if new_names:
-                naps_end_s = now_s + self._network.naps_s
-            if now_s >= min(naps_end_s, deadline):
-                return names
-            self._network.wait(naps_end_s - now_s)
 
 
 def check_wire(played: ScheduleResult, broken: Callable[[], list[RuleViolation]]) -> ScheduleResult:

@@ -13,7 +13,7 @@ from typing import Any
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.faults.injector import FaultInjector
-from raftmon.driver.search.messages.steps import CHANGES
+from raftmon.driver.testing.stepping.steps import CHANGES
 from raftmon.monitor.control.client import Stop, TakenMessage, TakenMessages
 from raftmon.monitor.raft.message import LEADER_KINDS
 from raftmon.setup.errors import InputError, RaftmonError
@@ -137,6 +137,8 @@ class ControlledNetwork:
     """The time limit for a single response."""
     needs_all = True
     """Whether a last read counts only if every node answers."""
+    records_fates = False
+    """Whether the recording shows when each message arrived. A search saves that time."""
 
     _taken: TakenMessages
     _clients: Any = None

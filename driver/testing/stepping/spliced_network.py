@@ -13,8 +13,8 @@ from dataclasses import replace
 
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.search.messages.adapter_clients import AdapterClients
-from raftmon.driver.search.messages.controlled_network import ControlledNetwork, PendingOperation, Start
+from raftmon.driver.testing.stepping.adapter_clients import AdapterClients
+from raftmon.driver.testing.stepping.controlled_network import ControlledNetwork, PendingOperation, Start
 from raftmon.monitor.control.client import TakenMessage, TakenMessages
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.numeric_order import sort_numerically

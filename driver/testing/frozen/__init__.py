@@ -1,0 +1,1 @@
+"""The frozen mode of the fixture ``raft``. Only tests with the marker ``cluster(frozen=True)`` load it."""

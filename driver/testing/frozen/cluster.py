@@ -1,0 +1,199 @@
+"""The steps of a frozen cluster. Each returns when all nodes have finished their reaction to it."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from collections import deque
+from collections.abc import Collection, Iterator, Sequence
+
+import psutil
+
+from raftmon.driver.analysis.sequences.node_notes import NodeNote
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.testing.frozen.clocks import ExactClocks, NodeClocks, PausedClocks
+from raftmon.driver.testing.frozen.journal import HeldMessage, Journal, Outcome, Step
+from raftmon.driver.testing.outcomes import NotSetUp
+from raftmon.driver.testing.recorded_messages import LiveMessages
+from raftmon.driver.testing.stepping.quiescence import StrictQuiescenceWatcher
+from raftmon.driver.testing.stepping.stepped_cluster import SteppedCluster
+from raftmon.driver.testing.stepping.stepped_network import take_network
+from raftmon.monitor.raft.database.contents import read_member_names
+from raftmon.monitor.raft.database.query import Filter
+from raftmon.monitor.raft.database.reading import want_at_once
+from raftmon.setup.errors import InputError
+from raftmon.setup.process.clocks import why_not_clocks
+from raftmon.setup.util.waiting import until
+
+_PATIENCE_S = 60.0
+_POLL_S = 0.002
+
+
+class FrozenCluster(SteppedCluster):
+    """Holds the clocks of a cluster, and the messages of one Raft group. Raises InputError if that is impossible.
+
+    The thread that has created it takes the steps. Any thread may call ``add_note`` and ``change_node``.
+    """
+
+    def __init__(self, cluster: Cluster, group: str) -> None:
+        if reason := why_not_clocks():
+            raise InputError(reason)
+        self._cluster = cluster
+        self._group = group
+        self._thread = threading.get_ident()
+        self._notes: deque[tuple[bool, NodeNote]] = deque()
+        self._changing = threading.RLock()
+        self._lives = self._list_lives()
+        self.member_names: dict[str, str] = {}  # by hexadecimal id
+        self._last_id = 0
+        self._is_caught_up = False
+
+        with contextlib.ExitStack() as stack:
+            want_at_once(cluster.folder.path, is_wanted=True)
+            stack.callback(want_at_once, cluster.folder.path, is_wanted=False)
+            self._recording = LiveMessages(cluster.folder.path)
+            stack.callback(self._recording.database.close)
+
+            self.held = stack.enter_context(contextlib.closing(take_network(cluster, group)))
+            if self.held.why_not is not None:
+                raise InputError(self.held.why_not)
+            self._clocks: NodeClocks = (ExactClocks if self.held.needs_no_time else PausedClocks)(cluster)
+            stack.callback(self._clocks.release)
+
+            super().__init__(self.held, StrictQuiescenceWatcher(), _list_descendants)
+            stack.callback(super().close)
+            self.journal = Journal(keep_order=not self.held.outlives_sender)
+            self._stack = stack.pop_all()
+
+    def close(self) -> None:
+        """Let time run again, and deliver the messages in flight."""
+        self._stack.close()
+
+    @property
+    def is_own_thread(self) -> bool:
+        """Whether the caller is the thread that takes the steps."""
+        return threading.get_ident() == self._thread
+
+    @contextlib.contextmanager
+    def step(self) -> Iterator[Step]:
+        """Yield a new step for the caller's act, and wait for its consequences. Raises NotSetUp if they never end."""
+        step = self.journal.begin_step(time.monotonic_ns())
+        self._is_caught_up = False
+        yield step
+
+        sent = []
+        with self._clocks.running():
+            while True:
+                sent += self.settle(list, _PATIENCE_S)
+                if not self.is_idle:
+                    raise NotSetUp(f"the nodes or the test's other programs were still busy after {_PATIENCE_S:g} s")
+                with self._changing:  # a thread that kills or starts a node also sleeps at times
+                    if not self._note_lives(step):
+                        break
+        self.journal.add_sent(sent)
+        self._lose_undeliverable()
+        for is_cause, note in sorted(self._notes.popleft() for _ in range(len(self._notes))):
+            (step.notes if is_cause else step.answers).append(note)
+
+    def observe(self) -> Step:
+        """Take a step without an act, for what other threads and rules have done."""
+        with self.step() as step:
+            return step
+
+    def add_note(self, node: str, predicate: str, *, is_cause: bool = False) -> None:
+        """Add a sentence to the current step: before its messages if it ``is_cause``, and else after them."""
+        self._notes.append((is_cause, NodeNote(0, node, predicate)))
+
+    def move(self, held: HeldMessage, outcome: Outcome) -> None:
+        """Deliver a message or a copy."""
+        with self.step():
+            self.journal.handle(held, outcome)
+            self.held.give(held.taken)
+
+    def drop(self, messages: Sequence[HeldMessage]) -> None:
+        """Discard messages. Their sender may notice, if each is a call."""
+        with self.step():
+            self._discard(messages, Outcome.DROPPED)
+
+    def hide(self, messages: Sequence[HeldMessage]) -> None:
+        """Discard messages of the last step, and leave them out of the transcript."""
+        self._discard(messages, Outcome.HIDDEN)
+
+    def tick(self, nodes: Collection[str]) -> Step:
+        """Move the clocks of some nodes ahead by one interval between heartbeats."""
+        with self.step() as step:
+            self._clocks.advance(nodes, round(self.held.tick_s * 1e9))
+        return step
+
+    def note(self, node: str, predicate: str) -> None:
+        """Add a sentence about the act that follows."""
+        self.journal.begin_step(time.monotonic_ns()).notes.append(NodeNote(0, node, predicate))
+
+    @contextlib.contextmanager
+    def change_node(self, node: str) -> Iterator[None]:
+        """See ``FrozenMode``."""
+        with self.step() if self.is_own_thread else contextlib.nullcontext(), self._changing:
+            yield
+            if node in self._cluster.alive():
+                self._clocks.adopt(node)
+            if self.is_own_thread:
+                self._note_lives(self.journal.steps[-1])
+
+    def _list_lives(self) -> dict[str, int | None]:
+        return {node: self._cluster.node_processes[node].pid for node in self._cluster.alive()}
+
+    def _note_lives(self, step: Step) -> bool:
+        """Note the nodes that have ended or started since the last call. Return whether there are any."""
+        before, self._lives = self._lives, self._list_lives()
+        if before == self._lives:
+            return False
+        for node, pid in before.items():
+            if self._lives.get(node) != pid:
+                is_killed = node in self._cluster.holds.dead or self._cluster.lives.is_killed_by_rule(node)
+                step.lives.append(NodeNote(0, node, "was killed" if is_killed else "has exited", ends_process=True))
+        step.lives += [NodeNote(0, node, "was started") for node, pid in self._lives.items() if before.get(node) != pid]
+        self.watch_processes()
+        return True
+
+    def _lose_undeliverable(self) -> None:
+        def is_lost(held: HeldMessage) -> bool:
+            has_sender = held.taken.source in self._lives or self.held.outlives_sender
+            return held.taken.target not in self._lives or not has_sender
+
+        self._discard(list(filter(is_lost, self.journal.in_flight)), Outcome.LOST)
+
+    def _discard(self, messages: Sequence[HeldMessage], outcome: Outcome) -> None:
+        for held in messages:
+            self.journal.handle(held, outcome)
+        self.held.lose([held.taken.message for held in messages])
+
+    def catch_up(self) -> None:
+        """Bring the journal's ``messages`` up to date. Raises NotSetUp if the recording lacks a held one."""
+        if not self._is_caught_up and not until(self._read_recording, _PATIENCE_S, _POLL_S):
+            raise NotSetUp("the recorder is too far behind")
+        self._is_caught_up = True
+
+    def _read_recording(self) -> bool:
+        assert self._cluster.monitor is not None
+        self._cluster.monitor.lose(0)  # no message has this number, but any request passes the packets to the recorder
+        self._quiescence.reached(_PATIENCE_S)
+        messages = sorted(self._recording.select(Filter(after_id=self._last_id)), key=lambda message: message.id)
+        self._last_id = max([self._last_id, *(message.id for message in messages)])
+        self.journal.add_recorded(message for message in messages if message.id > 0 and message.group == self._group)
+        self.member_names = dict(read_member_names(self._recording.database))
+        return self.journal.is_recorded
+
+    def select(self, condition: str, messages: Sequence[HeldMessage]) -> list[HeldMessage]:
+        """Return those of the messages that match a filter. Raises InputError."""
+        if not condition:
+            return list(messages)
+        self.catch_up()
+        after_id = min((held.id for held in messages), default=self._last_id) - 1
+        ids = {message.id for message in self._recording.select(Filter(condition, after_id=after_id))}
+        return [held for held in messages if held.id in ids]
+
+
+def _list_descendants() -> list[int]:
+    """Return the nodes, the monitor, the recorder and the disks. A test has a process of its own."""
+    return [child.pid for child in psutil.Process().children(recursive=True)]
