@@ -14,6 +14,7 @@ from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.control.client import MonitorGone
 from raftmon.monitor.rules.actions.kinds import Pause
+from raftmon.setup.process.limits import STOP_GRACE_S
 from raftmon.setup.process.node import NodeProcess
 from raftmon.setup.util.waiting import until
 from tests.driver.run.cluster.fake_system import SLEEP
@@ -128,6 +129,17 @@ def test_a_kill_from_outside_is_a_death_even_after_a_pause_by_a_rule(simulation,
 
     assert [(row.node, row.exit_code) for row in cluster.list_exits()] == [("n2", -signal.SIGKILL)]
     assert not cluster.lives.is_paused_by_rule("n2")
+
+
+def test_a_restart_with_other_flags_has_the_grace_period_of_a_stop(simulation, monkeypatch):
+    cluster = simulation.start()
+    stop = Mock(wraps=cluster.node_processes["n2"].stop)
+    monkeypatch.setattr(cluster.node_processes["n2"], "stop", stop)
+
+    cluster.start_as("n2", None, [])
+
+    (grace_s,) = stop.call_args.args
+    assert grace_s > STOP_GRACE_S
 
 
 def stop_server(simulation, command):
