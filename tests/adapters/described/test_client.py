@@ -113,6 +113,18 @@ def test_a_write_that_a_deposed_leader_refuses_is_unknown_and_the_next_one_finds
     assert (list_paths(deposed), list_paths(leader)) == ([PROBE, "/k", PROBE], [PROBE, "/k"])
 
 
+def test_a_sharded_system_is_probed_by_a_read_of_the_key_after_one_lost_write(answering):
+    refusal = (503, "not leader")
+    client, (probe_leader, key_leader) = answering([(200, ""), refusal, (200, ""), refusal], (200, ""))
+    with pytest.raises(Indefinite):
+        client.write("k", 1)
+
+    client.write("k", 2)
+
+    writes = [[body for path, body in requests if path == "/k" and body] for requests in (probe_leader, key_leader)]
+    assert [list(map(json.loads, bodies)) for bodies in writes] == [[{"k": mark_value("k", value)}] for value in (1, 2)]
+
+
 @pytest.mark.parametrize(("election_ms", "paths"), [(3_600_000, [PROBE, "/k", "/k"]), (1, [PROBE, "/k"] * 2)])
 def test_a_leader_is_probed_again_once_another_may_have_been_elected(answering, election_ms, paths):
     client, (follower, leader) = answering((503, "not leader"), (200, ""), election_timeout_ms=[election_ms] * 2)
