@@ -234,7 +234,7 @@ def choose_command(entrance, flag, situation, options):
         return "raftmon", "test", script, *system, "-k", selection, *options
     if entrance == TEST:
         return "pytest", f"plain_tests.py::{situation.test}", *system
-    return "raftmon", "reproduce", "./scenario.py", *(system if flag.startswith("etcd-") else ())
+    return "raftmon", "reproduce", "./scenario.py", *(("--affected", "./etcd.sh") if flag.startswith("etcd-") else ())
 
 
 def enter(folder, flag, situation, entrance, additions=NO_ADDITIONS):

@@ -126,11 +126,15 @@ class FaultyRaft(server.Raft):
         return status, reply
 
 
+class JournalClosed(BaseException):
+    """Is no ``Exception``, which the HTTP server would catch if the signal came while it accepts a request."""
+
+
 def handle_sigterm(*_):
     if FLAG == "panics-at-stop":
         panic("close of closed channel")
     if FLAG == "raises-at-stop":
-        raise RuntimeError("the journal is closed")
+        raise JournalClosed("the journal is closed")
     if FLAG == "aborts-at-stop":
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
         os.abort()
