@@ -291,6 +291,7 @@ def raft(_steering: Any) -> Iterator[Any]:
 @pytest.fixture
 def _steering(request: pytest.FixtureRequest, cluster: Any, monitor: Any) -> Iterator[Any]:
     """Marks a test's cluster as steered. The name ``raft`` cannot, because a user's own fixture may have it."""
-    steering_class = FrozenRaft if options.read_markers(request.node).get("frozen") else TestRaft
-    with contextlib.closing(steering_class(cluster, monitor)) as steering:
+    is_frozen = options.read_markers(request.node).get("frozen")
+    steering = FrozenRaft(cluster, monitor, request.node) if is_frozen else TestRaft(cluster, monitor)
+    with contextlib.closing(steering):
         yield steering

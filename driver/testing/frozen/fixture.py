@@ -8,6 +8,8 @@ import itertools
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, NoReturn, TypeVar, cast
 
+import pytest
+
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Leader
 from raftmon.driver.analysis.account.record import Role
@@ -22,6 +24,7 @@ from raftmon.driver.testing.frozen.elections import Elections
 from raftmon.driver.testing.frozen.journal import HeldMessage, Outcome
 from raftmon.driver.testing.frozen.rules import why_not_timeless
 from raftmon.driver.testing.frozen.transcript import Transcript
+from raftmon.driver.testing.golden import compare_with_file, compare_with_text, name_release
 from raftmon.driver.testing.hosts import takes_nodes
 from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.observed_cluster import ObservedCluster
@@ -75,8 +78,9 @@ class FrozenRaft(TestRaft):
     Time runs again at the end of the test, or at ``require_progress``.
     """
 
-    def __init__(self, cluster: TestCluster, monitor: TestMonitor) -> None:
+    def __init__(self, cluster: TestCluster, monitor: TestMonitor, test: pytest.Item) -> None:
         super().__init__(cluster, monitor)
+        self._test = test
         self._inner = cast(ObservedCluster, cluster.inner)
         self._cluster: FrozenCluster
         self._calls: BlockingCalls
@@ -472,6 +476,19 @@ class FrozenRaft(TestRaft):
         if self.is_frozen:
             self.catch_up()
         return self._transcript.format(self._cluster.member_names)
+
+    def assert_transcript(self, expected: str | None = None) -> None:
+        """Fail with a diff unless the transcript has the lines of ``expected``, or else those of the test's file.
+
+        That is ``transcripts/MODULE/TEST.txt`` beside the test, and ``pytest --raftmon-rewrite`` writes it. A release
+        that differs from the one that wrote it gets its own file, such as ``TEST@etcd-3.6.txt``.
+        """
+        __tracebackhide__ = True
+        if expected is None:
+            settings = Recording(self._inner.folder).settings
+            compare_with_file(self.transcript(), self._test, name_release(settings.system, settings.server))
+        else:
+            compare_with_text(self.transcript(), expected)
 
     def clear_transcript(self) -> None:
         """Leave the steps so far out of the transcript, such as those that only set a situation up."""
