@@ -7,7 +7,7 @@ import; the classes are here for type annotations.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Literal, TypeVar, cast
+from typing import TYPE_CHECKING, Literal, TypeVar, cast
 
 from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Precondition
@@ -48,6 +48,9 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.util import waiting
 from raftmon.setup.util.waiting import until
 
+if TYPE_CHECKING:
+    from raftmon.driver.testing.frozen.fixture import FrozenRaft
+
 __all__ = [
     "ASKS",
     "FOLLOWS",
@@ -57,6 +60,7 @@ __all__ = [
     "Definite",
     "Feature",
     "FeatureSet",
+    "FrozenRaft",
     "Incident",
     "Indefinite",
     "InputError",
@@ -110,6 +114,15 @@ __all__ = [
     "votes",
 ]
 T = TypeVar("T")
+
+
+def __getattr__(name: str) -> object:
+    """Load the frozen mode only for a program that names it."""
+    if name != "FrozenRaft":
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    from raftmon.driver.testing.frozen.fixture import FrozenRaft
+
+    return FrozenRaft
 
 
 def eventually(

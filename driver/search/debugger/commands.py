@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftmon.driver.quantities import duration_s
+from raftmon.driver.search.debugger.saved_test import REGISTER
 from raftmon.driver.search.debugger.session import FAULT, StepSession
 from raftmon.driver.search.debugger.view import describe_message
 from raftmon.driver.testing.stepping.steps import (
@@ -57,10 +58,6 @@ def check_gdb_command(command: str) -> None:
             f"gdb's {name} may not call or assign anything on this page: leave out parentheses, quotes and equals "
             "signs, or use raftmon step in a terminal"
         )
-
-
-REGISTER = "x"
-"""The only key that a session writes and reads."""
 
 
 class Command(NamedTuple):
@@ -221,6 +218,8 @@ def _look(session: StepSession, _words: list[str]) -> None:
     """Handle ``look``: display the nodes, the messages in flight, and the file's next step."""
     for node in session.world.nodes():
         session.console.say(str(node))
+    for line in session.world.draw_divergence():
+        session.console.say(line)
     for pending in session.in_flight():
         session.console.say(f"in flight {pending.number:>3}  {describe_message(pending.message)}")
     if session.plan:
@@ -241,11 +240,13 @@ def _gdb(session: StepSession, words: list[str]) -> None:
 
 
 def _save(session: StepSession, words: list[str]) -> None:
+    as_test = len(words) == 2 and words[0] == "test"
+    words = words[1:] if as_test else words
     if len(words) != 1:
-        raise InputError("save needs a file: save election.py")
+        raise InputError("save needs a file: save election.py, or save test test_election.py")
     if session.console.is_page and Path(words[0]).name != words[0]:
         raise InputError(f"this page saves in the folder in which raftmon step began: save {Path(words[0]).name}")
-    session.save(words[0])
+    session.save(words[0], as_test=as_test)
 
 
 COMMANDS: dict[str, Command] = {
@@ -268,7 +269,7 @@ COMMANDS: dict[str, Command] = {
     "break": Command("break MsgVote from n2", "makes go stop at such a message or a fault; off clears it", _break),
     "back": Command("back [to 4]", "resets the cluster, and repeats steps 1 to 4, or all but the last", _back),
     "gdb": Command("gdb n1 [COMMAND]", "looks at a node with gdb", _gdb),
-    "save": Command("save election.py", "writes the steps as a scenario", _save),
+    "save": Command("save [test] election.py", "writes the steps as a scenario, or as a frozen test", _save),
     "help": Command("help", "lists the commands", lambda session, _words: session.console.say(commands_help())),
     "quit": Command("quit", "ends the session, and checks the history", lambda session, _words: session.quit()),
 }

@@ -18,9 +18,10 @@ from raftmon.driver.run.faults.registry import plan_schedule
 from raftmon.driver.run.faults.schedule import PlannedFault, check_triggers
 from raftmon.driver.run.run import Run
 from raftmon.driver.run.runner import prompting
-from raftmon.driver.search.debugger.commands import REGISTER, carry_out
+from raftmon.driver.search.debugger.commands import carry_out
 from raftmon.driver.search.debugger.console import Console, PageConsole, Terminal
 from raftmon.driver.search.debugger.faults import SessionFaults, check_faults, convert_times, own_time, remove_pauses
+from raftmon.driver.search.debugger.saved_test import REGISTER
 from raftmon.driver.search.debugger.session import FAULT, StepSession
 from raftmon.driver.search.debugger.target import DebugTarget
 from raftmon.driver.search.engine.subject import Subject

@@ -30,7 +30,11 @@ from raftmon.monitor.raft.message import MessageHead
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.freezer.freezer import Freezer
 from raftmon.setup.topology import Link
+from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.shell_commands import format_command
+
+with deferred_imports():
+    from raftmon.driver.testing import options
 
 FAULT = "fault"
 """The breakpoint at the start of a fault."""
@@ -380,14 +384,20 @@ class StepSession:
         self._is_running_file = True
         return self.plan.popleft() if self.plan else None
 
-    def save(self, file: str) -> None:
-        """Write the steps so far as a scenario file. Raises InputError if that is impossible."""
+    def save(self, file: str, *, as_test: bool = False) -> None:
+        """Write the steps so far as a scenario file or as a test. Raises InputError if that is impossible."""
+        if as_test and not self.network.stands:
+            raise InputError("this system's own timers have chosen the steps, so no test could repeat them")
         steps_with_effects = self._make_repeatable(self.played.steps, self.played.trace, self._visible_state()).steps
         # A file assumes that n1 is the first leader, so rename the nodes.
         steps = swap_leader((step for step, _ in steps_with_effects), self._first_leader, _FIRST)
         trace = swap_leader((effect for _, effect in steps_with_effects), self._first_leader, _FIRST)
-        self.world.keep(list(zip(steps, trace, strict=True)), file)
-        replay = format_command("raftmon", "step", file)
+        if as_test:
+            self.world.keep_test(steps, file)
+            replay = format_command("pytest", file, options.REWRITE_OPTION)
+        else:
+            self.world.keep(list(zip(steps, trace, strict=True)), file)
+            replay = format_command("raftmon", "step", file)
         self.console.say(f"saved {counted(len(steps_with_effects), 'step')} in {file}; to replay: {replay}")
 
     def back(self, number: int) -> None:

@@ -8,8 +8,10 @@ import subprocess
 from collections.abc import Collection
 from pathlib import Path
 
+from raftmon.driver.analysis.logs.grid import format_grid
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.search.debugger.view import NodeView, nodes_now
+from raftmon.driver.search.debugger.saved_test import format_test
+from raftmon.driver.search.debugger.view import NodeView, nodes_now, read_grids
 from raftmon.driver.search.engine.report import check_scenario_file
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages.scenario_file import format_scenario
@@ -44,6 +46,11 @@ class DebugTarget:
     def nodes(self) -> list[NodeView]:
         """Return the state of each node according to its messages."""
         return nodes_now(self._cluster.folder.path, self._cluster.alive(), self._groups)
+
+    def draw_divergence(self) -> list[str]:
+        """Return the lines of the nodes' logs if they have conflicting entries. Call it after ``nodes``."""
+        grids = read_grids(self._cluster.folder.path, self._groups).values()
+        return [line for grid in grids if grid.divergence for line in format_grid(grid).splitlines()]
 
     def arm(self, trigger: str) -> str:
         """Make the monitor stop all nodes at an event. Return the trigger's name. Raises InputError."""
@@ -94,9 +101,19 @@ class DebugTarget:
         options = {name: value for name, value in spec.system_options.items() if name != "server"}
         subject = Subject(self._cluster.system, self._server or None, options, spec.codecs, spec.peers)
         sentence = "steps chosen by hand with raftmon step"
-        text = format_scenario(schedule, sentence, subject, "Written by raftmon step.", target.parent)
+        _write(target, format_scenario(schedule, sentence, subject, "Written by raftmon step.", target.parent))
 
-        try:
-            write_whole(target, text)
-        except OSError as error:
-            raise InputError(f"{target} cannot be written: {error.strerror}") from error
+    def keep_test(self, steps: list[str], file: str) -> None:
+        """Write a frozen test with these steps. Raises InputError if that is impossible."""
+        target = Path(file)
+        if target.suffix != ".py" or target.exists():
+            raise InputError(f"{target} cannot be the test: name a new file that ends in .py")
+        options = {name: value for name, value in self._cluster.spec.system_options.items() if name != "server"}
+        _write(target, format_test(steps, {"nodes": len(self._cluster.topology.nodes), **options}, target))
+
+
+def _write(target: Path, text: str) -> None:
+    try:
+        write_whole(target, text)
+    except OSError as error:
+        raise InputError(f"{target} cannot be written: {error.strerror}") from error

@@ -15,11 +15,14 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from raftmon.driver.analysis.account.present import read_present
+from raftmon.driver.analysis.logs.grid import LogGrid
+from raftmon.driver.analysis.logs.reading import read_logs
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing.stepping.steps import AGAIN, DO, GIVE, LOSE
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.setup.errors import InputError
 
 _TERM = re.compile(r"(?<= t)[1-9]\d*(?= |$)")
 _ELECTION = re.compile(r"(n\d+) n\d+ Msg(?:Pre)?Vote t(\d+)")
@@ -188,9 +191,21 @@ class NodeView:
         return f"{self.name}  {state}{group}"
 
 
+def read_grids(folder: Path, groups: str) -> dict[str, LogGrid]:
+    """Return the logs of each Raft group with the prefix ``groups``, if its messages show any."""
+    grids = {}
+    with contextlib.suppress(sqlite3.OperationalError), open_messages(folder) as record:  # nothing was recorded yet
+        recording = Recording.open(folder)
+        for (group,) in record.execute("SELECT DISTINCT grp FROM states WHERE instr(grp, ?) = 1", (groups,)):
+            with contextlib.suppress(InputError):
+                grids[group] = read_logs(recording, group=group)
+    return grids
+
+
 def nodes_now(folder: Path, alive: Collection[str], groups: str = "") -> list[NodeView]:
     """Return the nodes of Raft groups with the prefix ``groups``, once all messages sent by now are recorded."""
     caught_up(folder, _PATIENCE_S)
+    grids = read_grids(folder, groups)
     views = []
     with (
         contextlib.suppress(sqlite3.OperationalError),  # nothing was recorded yet
@@ -207,14 +222,15 @@ def nodes_now(folder: Path, alive: Collection[str], groups: str = "") -> list[No
                 continue
 
             vote = record.execute(_VOTE, (node.name, node.term, node.group, is_one_cluster)).fetchone()
+            log = grids[node.group].get(node.name) if node.group in grids else None
             view = NodeView(
                 node.name,
                 alive=node.name in alive,
                 role=node.role.value,
                 term=node.term,
                 vote=vote[0] if vote else None,
-                log=node.match,
-                commit=node.commit,
+                log=node.match if log is None else log.last_index,
+                commit=node.commit if log is None else log.commit,
                 group="" if groups or is_one_cluster else node.group,
             )
             views.append(view)

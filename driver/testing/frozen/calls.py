@@ -22,6 +22,7 @@ T = TypeVar("T")
 
 MAX_DELIVERIES = 10_000
 _SLEEPS_S = 3.0  # a call may sleep between two of its requests
+_SHOWN_CHARACTERS = 32
 _POLL_S = 0.01
 _REQUESTS = ("read", "write", "cas", "acquire", "release")
 
@@ -84,15 +85,20 @@ class BlockingCalls:
     def _request(self, node: str, name: str, method: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
         if not self.is_frozen:
             return method(*arguments, **keywords)
-        subject = "=".join(map(str, arguments)) if name == "write" else " ".join(map(str, arguments))
+        subject = ("=" if name == "write" else " ").join(map(_abbreviate, arguments))
 
         def request() -> Any:
             self._cluster.add_note(node, f"is asked to {name} {subject}", is_cause=True)
             result = method(*arguments, **keywords)  # an error is not noted, because it may be a timeout in real time
-            self._cluster.add_note(node, f"reads {subject}={result}" if name == "read" else f"acknowledges {subject}")
+            answer = f"reads {subject}={_abbreviate(result)}" if name == "read" else f"acknowledges {subject}"
+            self._cluster.add_note(node, answer)
             return result
 
         return self.run(request, f"the {name} through {node}")
+
+
+def _abbreviate(value: object) -> str:
+    return neutral(shorten(" ".join(str(value).splitlines()), _SHOWN_CHARACTERS))
 
 
 class FrozenMembers(TestMembers):

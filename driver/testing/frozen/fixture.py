@@ -189,6 +189,21 @@ class FrozenRaft(TestRaft):
             not_applicable(f"{node} cannot campaign, because a leader of this system does not step down by itself")
         return self._elections.campaign(node)
 
+    @takes_nodes("raft", "node")
+    def transfer(self, node: str) -> list[Message]:
+        """Make a node campaign at once, as ``stand`` of ``raftmon step`` does. Return its requests for votes.
+
+        Forged messages raise its term by two. It needs no pre-votes, and the voters ignore their leases.
+        """
+        cluster = self._require_frozen("transfer")
+        self._require_running("transfer", [node])
+        if not cluster.held.stands:
+            not_applicable("in this system only a node's own timer starts an election")
+        cluster.note(node, "is made to campaign")
+        with cluster.step() as step:
+            cluster.held.stand(node)
+        return self._list_messages([held for held in step.sent if held.taken.kind == "MsgVote"])
+
     @_ordinary_unless_frozen
     @takes_nodes("raft", "node", "voters")
     def elect(self, node: str, *voters: str, also: Sequence[str] = ()) -> int:
@@ -239,8 +254,9 @@ class FrozenRaft(TestRaft):
         return self._move(self._select_some("deliver", which, count), Outcome.DELIVERED)
 
     def drop(self, which: Selection = "", *, count: int | None = None) -> list[Message]:
-        """Discard and return the selected messages in flight, or the first ``count``."""
-        selected = self._select_some("drop", which, count)
+        """Discard and return the selected messages in flight, or the first ``count``. ``drop()`` may find none."""
+        is_clearing = which == "" and count is None
+        selected = self._select("drop", which) if is_clearing else self._select_some("drop", which, count)
         self._cluster.drop(selected)
         return self._list_messages(selected)
 

@@ -69,6 +69,19 @@ def test_every_clock_function_of_a_running_program_is_shifted_and_restored(progr
     assert clocks.reads_shifted() is None
 
 
+def test_a_fixed_monotonic_clock_stands_while_the_wall_clock_runs(program: tuple[int, Ask]) -> None:
+    pid, ask = program
+    clocks = ShiftedClocks(pid)
+    clocks.shift(0)
+    clocks.fix_monotonic(time.monotonic_ns() + HOUR_NS)
+    assert near(ask(), 0, 3600)
+    clocks.fix_monotonic(10**9)
+    before = time.monotonic()
+    assert before <= 1 - ask()[5] <= time.monotonic()
+    clocks.fix_monotonic(0)
+    assert near(ask(), 0, 0)
+
+
 def test_our_own_clocks_are_untouched(program: tuple[int, Ask]) -> None:
     before = time.clock_gettime(time.CLOCK_REALTIME) - time.monotonic()
     ShiftedClocks(program[0]).shift(HOUR_NS, HOUR_NS)

@@ -9,7 +9,7 @@ SECTIONS = {
         "Helpers for a test": "eventually until under_load Load needs note NotSetUp RaftmonWarning",
         "What the fixtures return": "Message LogGrid NodeLog Incident Phase Application TestMembers",
         "Testing a rule without a cluster": "replay ReplayResult MessageResult",
-        "Directed tests of Raft": "TestRaft votes pre_votes replication Proposal Pending",
+        "Directed tests of Raft": "TestRaft FrozenRaft votes pre_votes replication Proposal Pending",
         "Declaring a server's features": "FeatureSet Feature",
     },
     "rules": {

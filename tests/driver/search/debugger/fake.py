@@ -106,6 +106,9 @@ class FakeWorld:
     def nodes(self) -> list[NodeView]:
         return [NodeView("n1", True, "leader", 3, "n1", self.network.index, self.network.index)]
 
+    def draw_divergence(self) -> list[str]:
+        return []
+
     def arm(self, trigger: str) -> str:
         if not trigger.startswith(("Msg", "not (Msg")):
             raise InputError(f"the trigger {trigger!r} cannot be read")

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from raftmon.setup.binaries.unpack import Suite, debian
@@ -55,6 +56,7 @@ while not ended:
     if len(lasted) % 4 == 0: print("more", flush=True)
 print(json.dumps([min(lasted), time.monotonic() - begin]), flush=True)
 """
+ONE_WAIT = CHILD.partition("threading.Thread")[0] + "wait(); print(time.monotonic() - begin)"
 
 
 @pytest.fixture
@@ -253,3 +255,17 @@ def test_the_code_for_deadlines_is_what_its_source_assembles_to(tmp_path: Path) 
     subprocess.run(["as", str(source), "-o", str(made)], check=True)
     subprocess.run(["objcopy", "-O", "binary", "-j", ".text", str(made), str(binary)], check=True)
     assert binary.read_bytes() == deadlines._STUB
+
+
+@pytest.mark.parametrize("wait", ["sleep", "event", "timer"])
+def test_advancing_one_clock_ends_only_that_programs_wait(launched, wait):
+    ahead, other = (launched(sys.executable, "-c", ONE_WAIT, "1000", WAITS[wait]) for _ in range(2))
+    for child in (ahead, other):
+        assert child.stdout.readline() == "begun\n"
+        eventually(lambda child=child: psutil.Process(child.pid).status() == psutil.STATUS_SLEEPING, "the wait")
+    freezer = Freezer(lambda: [ahead.pid, other.pid])
+    freezer.freeze()
+    freezer.advance([ahead.pid], 1001 * 10**9)
+    freezer.thaw()
+    assert float(ahead.stdout.readline()) >= 1000
+    assert other.poll() is None
