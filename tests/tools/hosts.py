@@ -46,7 +46,7 @@ make doctor"""
 AFFINITY_TESTS = (
     "tests/monitor/test_cpu.py",
     "tests/adapters/etcd/editing/test_agent.py",
-    "tests/driver/search/messages/test_quiescence.py",
+    "tests/driver/testing/stepping/test_quiescence.py",
     "tests/driver/testing/test_jobs.py",
     "tests/setup/process/test_limits.py",
 )

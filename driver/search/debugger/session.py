@@ -17,12 +17,11 @@ from raftmon.driver.search.debugger.view import (
     describe_message,
     difference,
     draw_diagram,
-    is_idle_heartbeat,
     make_repeatable,
     swap_leader,
 )
 from raftmon.driver.testing.stepping.executor import ScheduleResult, Situation
-from raftmon.driver.testing.stepping.stepped_network import SteppedNetwork
+from raftmon.driver.testing.stepping.stepped_network import SteppedNetwork, is_idle_heartbeat
 from raftmon.driver.testing.stepping.steps import AGAIN, GIVE, LOSE
 from raftmon.monitor.control.client import Stop, TakenMessage
 from raftmon.monitor.message_rules.triggers import Occasion, parse_trigger

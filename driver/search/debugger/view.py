@@ -237,11 +237,6 @@ def nodes_now(folder: Path, alive: Collection[str], groups: str = "") -> list[No
     return views
 
 
-def is_idle_heartbeat(message: TakenMessage) -> bool:
-    """Whether the message is a heartbeat or its response, and no read waits for it."""
-    return message.kind in ("MsgHeartbeat", "MsgHeartbeatResp") and not message.context
-
-
 def describe_message(message: TakenMessage) -> str:
     """Format a message: ``n1->n2 MsgApp term 3 index 12 1 entry``. Terms and indexes are absolute."""
     words = [f"{message.source}->{message.target} {message.kind}"]

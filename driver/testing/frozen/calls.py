@@ -9,6 +9,8 @@ import time
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from raftmon.driver.analysis.messages.formatting import shorten
+from raftmon.driver.escaping import neutral
 from raftmon.driver.run.faults.membership import JOIN_S
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.frozen.cluster import FrozenCluster

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections.abc import Collection, Iterator
 from typing import Protocol
 
@@ -22,18 +23,14 @@ class NodeClocks(Protocol):
     def adopt(self, node: str) -> None:
         """Stop the clock of a node that has just been started."""
 
-    def running(self) -> contextlib.AbstractContextManager[None]:
-        """Return a block in which the nodes can work."""
+    def running(self, nodes: Collection[str]) -> contextlib.AbstractContextManager[None]:
+        """Return a block in which these nodes can work."""
 
     def advance(self, nodes: Collection[str], duration_ns: int) -> None:
         """Move the clocks of some nodes ahead."""
 
     def release(self) -> None:
         """Let time run again."""
-
-
-def _list_pids(cluster: Cluster, nodes: Collection[str]) -> list[int]:
-    return [pid for node in nodes for pid in cluster.processes(node)]
 
 
 class ExactClocks:
@@ -56,7 +53,7 @@ class ExactClocks:
             raise InputError(f"the server of {node} is not a Go program, so its clock cannot stand while it runs")
         self._clocks.stop([pid for node in self._cluster.alive() for pid in self._pids.get(node, ())])
 
-    def running(self) -> contextlib.AbstractContextManager[None]:
+    def running(self, nodes: Collection[str]) -> contextlib.AbstractContextManager[None]:
         return contextlib.nullcontext()
 
     def advance(self, nodes: Collection[str], duration_ns: int) -> None:
@@ -67,29 +64,37 @@ class ExactClocks:
 
 
 class PausedClocks:
-    """The nodes are stopped between the steps, as in ``raftmon step``. A step takes some milliseconds of their time."""
+    """A node is stopped, as in ``raftmon step``, except in its own steps. Each takes some milliseconds of its time."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._listeners = {node: cluster.node_processes[node].count_listeners() for node in cluster.alive()}
-        self._freezer = Freezer(lambda: _list_pids(cluster, cluster.alive()))
-        self._freezer.freeze()
+        self._freezers: dict[str, Freezer] = {}
+        try:
+            for node in cluster.alive():
+                self.adopt(node)
+        except BaseException:
+            self.release()
+            raise
 
     def adopt(self, node: str) -> None:
-        """Wait until the node listens. The end of the current step stops it."""
         process = self._cluster.node_processes[node]
         until(lambda: not process.alive or process.count_listeners() >= self._listeners.get(node, 1), _START_S)
+        self._freezers[node] = Freezer(functools.partial(self._cluster.processes, node))
+        self._freezers[node].freeze()
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
-        self._freezer.thaw()
-        try:
+    def running(self, nodes: Collection[str]) -> Iterator[None]:
+        with contextlib.ExitStack() as stack:
+            for freezer in (self._freezers[node] for node in nodes if node in self._freezers):
+                freezer.thaw()
+                stack.callback(freezer.freeze)
             yield
-        finally:
-            self._freezer.freeze()
 
     def advance(self, nodes: Collection[str], duration_ns: int) -> None:
-        self._freezer.advance(_list_pids(self._cluster, nodes), duration_ns)
+        for node in nodes:
+            self._freezers[node].advance(duration_ns)
 
     def release(self) -> None:
-        self._freezer.thaw()
+        for freezer in self._freezers.values():
+            freezer.thaw()

@@ -18,7 +18,7 @@ from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.recorded_messages import LiveMessages
 from raftmon.driver.testing.stepping.quiescence import StrictQuiescenceWatcher
 from raftmon.driver.testing.stepping.stepped_cluster import SteppedCluster
-from raftmon.driver.testing.stepping.stepped_network import take_network
+from raftmon.driver.testing.stepping.stepped_network import is_idle_heartbeat, take_network
 from raftmon.monitor.raft.database.contents import read_member_names
 from raftmon.monitor.raft.database.query import Filter
 from raftmon.monitor.raft.database.reading import want_at_once
@@ -76,14 +76,14 @@ class FrozenCluster(SteppedCluster):
         return threading.get_ident() == self._thread
 
     @contextlib.contextmanager
-    def step(self) -> Iterator[Step]:
-        """Yield a new step for the caller's act, and wait for its consequences. Raises NotSetUp if they never end."""
+    def step(self, nodes: Collection[str] = (), *, is_tick: bool = False) -> Iterator[Step]:
+        """Yield a new step for an act on some nodes (default: any), and wait for its consequences. Raises NotSetUp."""
         step = self.journal.begin_step(time.monotonic_ns())
         self._is_caught_up = False
         yield step
 
         sent = []
-        with self._clocks.running():
+        with self._clocks.running(nodes or self._lives):
             while True:
                 sent += self.settle(list, _PATIENCE_S)
                 if not self.is_idle:
@@ -92,6 +92,8 @@ class FrozenCluster(SteppedCluster):
                     if not self._note_lives(step):
                         break
         self.journal.add_sent(sent)
+        if not (is_tick or self.held.needs_no_time):  # such a node's timer may fire during any step
+            self.hide([held for held in step.sent if is_idle_heartbeat(held.taken)])
         self._lose_undeliverable()
         for is_cause, note in sorted(self._notes.popleft() for _ in range(len(self._notes))):
             (step.notes if is_cause else step.answers).append(note)
@@ -107,13 +109,13 @@ class FrozenCluster(SteppedCluster):
 
     def move(self, held: HeldMessage, outcome: Outcome) -> None:
         """Deliver a message or a copy."""
-        with self.step():
+        with self.step([held.taken.target]):
             self.journal.handle(held, outcome)
             self.held.give(held.taken)
 
     def drop(self, messages: Sequence[HeldMessage]) -> None:
         """Discard messages. Their sender may notice, if each is a call."""
-        with self.step():
+        with self.step({held.taken.source for held in messages}):
             self._discard(messages, Outcome.DROPPED)
 
     def hide(self, messages: Sequence[HeldMessage]) -> None:
@@ -122,7 +124,7 @@ class FrozenCluster(SteppedCluster):
 
     def tick(self, nodes: Collection[str]) -> Step:
         """Move the clocks of some nodes ahead by one interval between heartbeats."""
-        with self.step() as step:
+        with self.step(nodes, is_tick=True) as step:
             self._clocks.advance(nodes, round(self.held.tick_s * 1e9))
         return step
 
@@ -178,6 +180,7 @@ class FrozenCluster(SteppedCluster):
         assert self._cluster.monitor is not None
         self._cluster.monitor.lose(0)  # no message has this number, but any request passes the packets to the recorder
         self._quiescence.reached(_PATIENCE_S)
+        self.journal.add_sent(self.held.new())  # what a node sent just before it was stopped
         messages = sorted(self._recording.select(Filter(after_id=self._last_id)), key=lambda message: message.id)
         self._last_id = max([self._last_id, *(message.id for message in messages)])
         self.journal.add_recorded(message for message in messages if message.id > 0 and message.group == self._group)

@@ -68,6 +68,7 @@ class Journal:
         self.messages: dict[int, Message] = {}
         self.held: dict[int, HeldMessage] = {}  # by id
         self._keeps_order = keep_order
+        self._early: list[Message] = []  # recorded before the monitor's report of them was read
         self._unmatched: defaultdict[tuple[str, str, str], deque[HeldMessage]] = defaultdict(deque)
 
     def begin_step(self, now_ns: int) -> Step:
@@ -100,10 +101,14 @@ class Journal:
 
     def add_recorded(self, messages: Iterable[Message]) -> None:
         """Add new messages of the recording. Each is a held one, or else a rule has decided its fate."""
-        for message in messages:
+        early, self._early = self._early, []
+        for message in (*early, *messages):
             self.messages[message.id] = message
             waiting = self._unmatched[message.source, message.target, message.kind]
-            if message.rule == STEPPING and waiting:
+            is_held = STEPPING in (message.rule or "")
+            if is_held and not waiting:
+                self._early.append(message)
+            elif is_held:
                 held = next((held for held in waiting if held.taken.time_ns == message.time_ns), waiting[0])
                 waiting.remove(held)
                 held.id = message.id

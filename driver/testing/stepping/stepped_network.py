@@ -161,6 +161,11 @@ class SteppedSystem(SteppedNetwork):
         return time.monotonic() - self._last_entries_at_s > _CALM_S
 
 
+def is_idle_heartbeat(message: TakenMessage) -> bool:
+    """Whether the message is a heartbeat or its response, and no read waits for it."""
+    return message.kind in ("MsgHeartbeat", "MsgHeartbeatResp") and not message.context
+
+
 def take_network(cluster: Cluster, groups: str) -> SteppedNetwork:
     """Take control of the messages of the Raft groups with the prefix ``groups``. Raises InputError."""
     class_name = _SPECIAL_NETWORKS.get(cluster.adapter.name)

@@ -368,11 +368,10 @@ class Freezer:
                     wait_until_stopped(process.pid)
                     process.finish_clock_reads()
 
-    def advance(self, pids: Collection[int], duration_ns: int) -> None:
-        """Move the monotonic clocks and the timers of some frozen processes ahead. They notice at the next ``thaw``."""
+    def advance(self, duration_ns: int) -> None:
+        """Move the monotonic clocks and the timers of the frozen processes ahead. They notice at the next ``thaw``."""
         for process in self._stopped:
-            if process.pid in pids:
-                process.advance(duration_ns)
+            process.advance(duration_ns)
 
     def thaw(self) -> None:
         """Resume the processes, with clocks that skip the pause. Does nothing if they are not frozen."""

@@ -263,9 +263,9 @@ def test_advancing_one_clock_ends_only_that_programs_wait(launched, wait):
     for child in (ahead, other):
         assert child.stdout.readline() == "begun\n"
         eventually(lambda child=child: psutil.Process(child.pid).status() == psutil.STATUS_SLEEPING, "the wait")
-    freezer = Freezer(lambda: [ahead.pid, other.pid])
+    freezer = Freezer(lambda: [ahead.pid])
     freezer.freeze()
-    freezer.advance([ahead.pid], 1001 * 10**9)
+    freezer.advance(1001 * 10**9)
     freezer.thaw()
     assert float(ahead.stdout.readline()) >= 1000
     assert other.poll() is None
