@@ -87,7 +87,7 @@ class FrozenCluster(SteppedCluster):
             while True:
                 sent += self.settle(list, _PATIENCE_S)
                 if not self.is_idle:
-                    raise NotSetUp(f"the nodes or the test's other programs were still busy after {_PATIENCE_S:g} s")
+                    raise NotSetUp(f"{self._quiescence.name_busy()} was still working {_PATIENCE_S:g} s after a step")
                 with self._changing:  # a thread that kills or starts a node also sleeps at times
                     if not self._note_lives(step):
                         break

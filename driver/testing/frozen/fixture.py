@@ -48,12 +48,12 @@ _SHOWN_MESSAGES = 6
 
 
 def _ordinary_unless_frozen(method: Method) -> Method:
-    """Let a method give way to that of ``TestRaft`` while time runs, at the start and at the end of a test."""
+    """Let a method give way to that of ``TestRaft`` while time runs, and on threads that take no steps."""
 
     @functools.wraps(method)
     def call(self: FrozenRaft, *arguments: Any, **keywords: Any) -> Any:
         __tracebackhide__ = True
-        chosen = method if self.is_frozen else getattr(TestRaft, method.__name__)
+        chosen = method if self.is_frozen and self._calls.takes_steps else getattr(TestRaft, method.__name__)
         return chosen(self, *arguments, **keywords)
 
     return cast("Method", call)
@@ -151,6 +151,8 @@ class FrozenRaft(TestRaft):
     def _require_frozen(self, call: str) -> FrozenCluster:
         if not self.is_frozen:
             raise InputError(f"raft.{call} needs a frozen cluster, and time runs again since require_progress")
+        if not self._calls.takes_steps:
+            raise InputError(f"raft.{call} is a step, which only the test's own thread can take: leave raft.begin out")
         self._require_alive(is_waiting=True)
         return self._cluster
 
@@ -389,10 +391,9 @@ class FrozenRaft(TestRaft):
 
     # Clients.
 
-    @_ordinary_unless_frozen
     def client(self, node: str, timeout_s: float | None = None) -> NodeClient:
         """Return a new client that asks only this node. Its requests deliver all messages."""
-        return super().client(node, _REQUEST_S)
+        return super().client(node, _REQUEST_S if self.is_frozen else timeout_s)
 
     def begin(self, call: Callable[[], Any]) -> Pending:
         """Begin a call, such as a membership change. Its messages stay in flight."""

@@ -11,6 +11,7 @@ import os
 import threading
 import time
 from collections.abc import Collection
+from pathlib import Path
 
 from raftmon.monitor.cpu import pin
 from raftmon.setup.process.python_child import wake_in_time
@@ -86,6 +87,13 @@ class QuiescenceWatcher:
             if time.monotonic() > deadline:
                 return False
         return True
+
+    def name_busy(self) -> str:
+        """Name the thread that was last seen working."""
+        pid, thread = next(iter(self._stat_files), (0, ""))
+        with contextlib.suppress(OSError):
+            return f"{Path(f'/proc/{pid}/comm').read_text().strip()} (process {pid}, thread {thread})"
+        return "a process"
 
     def _no_thread_ran(self) -> bool:
         """Whether the watched processes are idle, because they used no CPU time while this thread slept.
