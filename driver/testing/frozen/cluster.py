@@ -13,10 +13,10 @@ import psutil
 from raftmon.driver.analysis.sequences.node_notes import NodeNote
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.testing.frozen.clocks import ExactClocks, NodeClocks, PausedClocks
+from raftmon.driver.testing.frozen.idleness import IdlenessWatcher
 from raftmon.driver.testing.frozen.journal import HeldMessage, Journal, Outcome, Step
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.recorded_messages import LiveMessages
-from raftmon.driver.testing.stepping.quiescence import StrictQuiescenceWatcher
 from raftmon.driver.testing.stepping.stepped_cluster import SteppedCluster
 from raftmon.driver.testing.stepping.stepped_network import is_idle_heartbeat, take_network
 from raftmon.monitor.raft.database.contents import read_member_names
@@ -47,7 +47,7 @@ class FrozenCluster(SteppedCluster):
         self._lives = self._list_lives()
         self.member_names: dict[str, str] = {}  # by hexadecimal id
         self._last_id = 0
-        self._is_caught_up = False
+        self._recorded_traffic: bytes | None = None
 
         with contextlib.ExitStack() as stack:
             want_at_once(cluster.folder.path, is_wanted=True)
@@ -61,7 +61,8 @@ class FrozenCluster(SteppedCluster):
             self._clocks: NodeClocks = (ExactClocks if self.held.needs_no_time else PausedClocks)(cluster)
             stack.callback(self._clocks.release)
 
-            super().__init__(self.held, StrictQuiescenceWatcher(), _list_descendants)
+            self._idleness = IdlenessWatcher(self._list_disk_users)
+            super().__init__(self.held, self._idleness, _list_descendants)
             stack.callback(super().close)
             self.journal = Journal(keep_order=not self.held.outlives_sender)
             self._stack = stack.pop_all()
@@ -79,7 +80,6 @@ class FrozenCluster(SteppedCluster):
     def step(self, nodes: Collection[str] = (), *, is_tick: bool = False) -> Iterator[Step]:
         """Yield a new step for an act on some nodes (default: any), and wait for its consequences. Raises NotSetUp."""
         step = self.journal.begin_step(time.monotonic_ns())
-        self._is_caught_up = False
         yield step
 
         sent = []
@@ -87,7 +87,7 @@ class FrozenCluster(SteppedCluster):
             while True:
                 sent += self.settle(list, _PATIENCE_S)
                 if not self.is_idle:
-                    raise NotSetUp(f"{self._quiescence.name_busy()} was still working {_PATIENCE_S:g} s after a step")
+                    raise NotSetUp(f"{self._idleness.name_busy()} was still working {_PATIENCE_S:g} s after a step")
                 with self._changing:  # a thread that kills or starts a node also sleeps at times
                     if not self._note_lives(step):
                         break
@@ -142,6 +142,11 @@ class FrozenCluster(SteppedCluster):
             if self.is_own_thread:
                 self._note_lives(self.journal.steps[-1])
 
+    def _list_disk_users(self) -> list[int]:
+        """Return the nodes' processes if their disks are simulated. A node sleeps while such a disk works."""
+        nodes = self._cluster.alive() if self._cluster.spec.disks else ()
+        return [pid for node in nodes for pid in self._cluster.processes(node)]
+
     def _list_lives(self) -> dict[str, int | None]:
         return {node: self._cluster.node_processes[node].pid for node in self._cluster.alive()}
 
@@ -172,14 +177,15 @@ class FrozenCluster(SteppedCluster):
 
     def catch_up(self) -> None:
         """Bring the journal's ``messages`` up to date. Raises NotSetUp if the recording lacks a held one."""
-        if not self._is_caught_up and not until(self._read_recording, _PATIENCE_S, _POLL_S):
+        is_current = self._recorded_traffic == self._idleness.traffic and self.journal.is_recorded
+        if not is_current and not until(self._read_recording, _PATIENCE_S, _POLL_S):
             raise NotSetUp("the recorder is too far behind")
-        self._is_caught_up = True
+        self._recorded_traffic = self._idleness.traffic
 
     def _read_recording(self) -> bool:
         assert self._cluster.monitor is not None
         self._cluster.monitor.lose(0)  # no message has this number, but any request passes the packets to the recorder
-        self._quiescence.reached(_PATIENCE_S)
+        self._idleness.reached(_PATIENCE_S)
         self.journal.add_sent(self.held.new())  # what a node sent just before it was stopped
         messages = sorted(self._recording.select(Filter(after_id=self._last_id)), key=lambda message: message.id)
         self._last_id = max([self._last_id, *(message.id for message in messages)])

@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import contextlib
 import os
-import threading
 import time
 from collections.abc import Collection
-from pathlib import Path
 
 from raftmon.monitor.cpu import pin
 from raftmon.setup.process.python_child import wake_in_time
@@ -38,8 +36,6 @@ _LOOK_S = 0.0002
 _NAP_S = 0.00002
 _CAREFUL_CHECKS = 5  # calls after another process has used the CPU, in which each thread is checked twice
 _CPU_CLOCK = 2  # clock_getcpuclockid(3): the CPU time of all threads of a process
-_THREAD_CPU_CLOCK = 6
-_STRICT_PASSES = 8
 
 
 class QuiescenceWatcher:
@@ -64,20 +60,17 @@ class QuiescenceWatcher:
 
     def watch(self, pids: Collection[int] | None = None) -> None:
         """Watch these processes and no others. Without ``pids``, update the threads of the same processes."""
+        threads = set()
         self._pids = self._pids if pids is None else pids
-        threads = self._list_threads()
+        for pid in self._pids:
+            with contextlib.suppress(OSError):  # it has ended
+                threads |= {(pid, thread) for thread in os.listdir(f"/proc/{pid}/task")}
+
         for gone in set(self._stat_files) - threads:
             os.close(self._stat_files.pop(gone))
         for pid, thread in threads - set(self._stat_files):
             with contextlib.suppress(OSError):
                 self._stat_files[pid, thread] = os.open(f"/proc/{pid}/task/{thread}/stat", os.O_RDONLY | os.O_CLOEXEC)
-
-    def _list_threads(self) -> set[tuple[int, str]]:
-        threads = set()
-        for pid in self._pids:
-            with contextlib.suppress(OSError):  # it has ended
-                threads |= {(pid, thread) for thread in os.listdir(f"/proc/{pid}/task")}
-        return threads
 
     def reached(self, within_s: float) -> bool:
         """Wait until all threads sleep. Return False if they do not within ``within_s``."""
@@ -87,13 +80,6 @@ class QuiescenceWatcher:
             if time.monotonic() > deadline:
                 return False
         return True
-
-    def name_busy(self) -> str:
-        """Name the thread that was last seen working."""
-        pid, thread = next(iter(self._stat_files), (0, ""))
-        with contextlib.suppress(OSError):
-            return f"{Path(f'/proc/{pid}/comm').read_text().strip()} (process {pid}, thread {thread})"
-        return "a process"
 
     def _no_thread_ran(self) -> bool:
         """Whether the watched processes are idle, because they used no CPU time while this thread slept.
@@ -159,45 +145,7 @@ class QuiescenceWatcher:
 
     def close(self) -> None:
         """Stop watching, and close all files."""
-        while self._stat_files:
-            os.close(self._stat_files.popitem()[1])
+        self.watch(())
         if self._own_schedstat >= 0:
             os.close(self._own_schedstat)
             self._own_schedstat = -1
-
-
-class StrictQuiescenceWatcher(QuiescenceWatcher):
-    """For steps that must never end early, even on a busy machine. It also watches this process's other threads."""
-
-    def __init__(self) -> None:
-        super().__init__(on_disk=True)
-
-    def _list_threads(self) -> set[tuple[int, str]]:
-        own = {(os.getpid(), thread) for thread in os.listdir("/proc/self/task")}
-        return super()._list_threads() | own - {(os.getpid(), str(threading.get_native_id()))}
-
-    def _used_ns(self) -> int:
-        used_ns = super()._used_ns()
-        for pid, thread in self._stat_files:
-            if pid == os.getpid():
-                with contextlib.suppress(OSError):
-                    used_ns += time.clock_gettime_ns(~int(thread) << 3 | _THREAD_CPU_CLOCK)
-        return used_ns
-
-    def _all_threads_sleep(self) -> bool:
-        """Whether all threads slept at one moment: each was seen asleep, and none has used the CPU meanwhile.
-
-        If a clock stands just before a timer, its process wakes all the time for nothing. Many passes then suffice.
-        """
-        time.sleep(_LOOK_S)
-        for _ in range(_STRICT_PASSES):
-            used_ns = self._used_ns()
-            if self._is_any_thread_working():
-                return False
-            known_threads = set(self._stat_files)
-            self.watch()
-            if self._stat_files.keys() != known_threads:
-                return False
-            if self._used_ns() == used_ns:
-                break
-        return True

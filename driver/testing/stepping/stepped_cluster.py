@@ -4,13 +4,25 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from raftmon.driver.testing.stepping.controlled_network import ControlledNetwork
-from raftmon.driver.testing.stepping.quiescence import QuiescenceWatcher
 from raftmon.monitor.control.client import TakenMessage
 
 T = TypeVar("T")
+
+
+class Watcher(Protocol):
+    """Sees when processes have finished their work. A search needs a quick one, and a frozen test an exact one."""
+
+    def watch(self, pids: Collection[int] | None = None) -> None:
+        """Watch these processes and no others. Without ``pids``, update the threads of the same processes."""
+
+    def reached(self, within_s: float) -> bool:
+        """Wait until all are idle. Return False if they are not within ``within_s``."""
+
+    def close(self) -> None:
+        """Stop watching."""
 
 
 class SteppedCluster:
@@ -20,7 +32,7 @@ class SteppedCluster:
     """
 
     def __init__(
-        self, network: ControlledNetwork, quiescence: QuiescenceWatcher, list_pids: Callable[[], Collection[int]]
+        self, network: ControlledNetwork, quiescence: Watcher, list_pids: Callable[[], Collection[int]]
     ) -> None:
         self.network = network
         self.is_idle = False

@@ -17,7 +17,7 @@ def list_links(messages):
 
 def test_nothing_happens_until_the_test_says_so(raft, cluster):
     assert raft.nodes == ["n1", "n2", "n3"]
-    write = raft.propose("n1", "k", 7)
+    write = raft.propose("n1", "x", 7)
     time.sleep(1.2 * raft.traits.election_timeout_s[1])  # every running timer would fire
     raft.tick("n2")
     assert list_links(raft.in_flight()) == ["n1->n2 MsgApp", "n1->n3 MsgApp"]
@@ -29,7 +29,7 @@ def test_nothing_happens_until_the_test_says_so(raft, cluster):
     assert not write.succeeded()
     raft.deliver("MsgAppResp")
     assert write.succeeded()
-    assert (raft.has_applied("n1", "k"), raft.has_applied("n2", "k")) == (True, False)
+    assert (raft.has_applied("n1", "x"), raft.has_applied("n2", "x")) == (True, False)
 
     raft.drop("n1->n3", count=1)
     raft.duplicate(append)
@@ -37,21 +37,21 @@ def test_nothing_happens_until_the_test_says_so(raft, cluster):
     raft.drop("n1->n2 MsgHeartbeat")
     assert raft.transcript().splitlines() == [
         "n1 leads term 1",
-        "n1 is asked to write k=7",
+        "n1 is asked to write x=7",
         "n2 ticks",
-        "n1->n2 MsgApp term 1 prev 1/0 commit 0 entries 1/1 (put k = 7)",
+        "n1->n2 MsgApp term 1 prev 1/0 commit 0 entries 1/1 (put x = 7)",
         "n2->n1 MsgAppResp term 1 index 1",
-        "n1 acknowledges k=7",
-        "n1->n3 MsgApp term 1 prev 1/0 commit 0 entries 1/1 (put k = 7) [dropped]",
-        "n1->n2 MsgApp term 1 prev 1/0 commit 0 entries 1/1 (put k = 7) [copy]",
+        "n1 acknowledges x=7",
+        "n1->n3 MsgApp term 1 prev 1/0 commit 0 entries 1/1 (put x = 7) [dropped]",
+        "n1->n2 MsgApp term 1 prev 1/0 commit 0 entries 1/1 (put x = 7) [copy]",
         "n1 ticks",
         "n1->n2 MsgHeartbeat term 1 commit 1 [dropped]",
         "n1->n2 MsgApp term 1 prev 1/1 commit 1 [in flight]",
         "n1->n3 MsgApp term 1 prev 1/1 commit 1 [in flight]",
         "n2->n1 MsgAppResp term 1 index 1 [in flight]",
     ]
-    assert list_links(raft.messages("key = k and delivered")) == ["n1->n2 MsgApp"]
-    assert raft.read("n2", "k") == 7
+    assert list_links(raft.messages("key = x and delivered")) == ["n1->n2 MsgApp"]
+    assert raft.read("n2", "x") == 7
     assert not raft.in_flight()
 
 
@@ -81,7 +81,7 @@ def test_leases_are_real_and_only_one_clock_advances(raft):
 
 @pytest.mark.cluster(spares=1, pre_vote=False)
 def test_nodes_end_start_join_and_leave(raft, cluster):
-    raft.propose("n1", "k")
+    raft.propose("n1", "x")
     raft.kill("n3")
     assert list_links(raft.in_flight()) == ["n1->n2 MsgApp"]
     assert raft.state("n3").role == "down"
@@ -93,7 +93,7 @@ def test_nodes_end_start_join_and_leave(raft, cluster):
     raft.elect("n2")
     raft.settle()
     assert raft.leader == "n2"
-    assert raft.has_applied("n3", "k")
+    assert raft.has_applied("n3", "x")
 
     raft.members.add("n4", learner=True)
     raft.settle()
@@ -102,20 +102,20 @@ def test_nodes_end_start_join_and_leave(raft, cluster):
     raft.members.promote("n4")
     raft.members.remove("n1")
     assert raft.members.roles() == dict.fromkeys(["n2", "n3", "n4"], "voter")
-    assert cluster.client("n4").read("k") == 1
+    assert cluster.client("n4").read("x") == 1
     assert "(conf_change add_learner n4)" in raft.transcript()
 
 
 def test_rules_act_and_mistakes_get_a_sentence(raft, cluster, monitor, clients):
     with monitor.rule("n1->n3 MsgApp drop"):
-        raft.propose("n1", "k")
+        raft.propose("n1", "x")
     assert list_links(raft.in_flight()) == ["n1->n2 MsgApp"]
-    assert raft.transcript().splitlines()[2].endswith("(put k = 1) [dropped]")
+    assert raft.transcript().splitlines()[2].endswith("(put x = 1) [dropped]")
     held = raft.hold("n2->n1 MsgAppResp", count=1)
     raft.stabilize()
-    assert not raft.has_applied("n1", "k")
+    assert not raft.has_applied("n1", "x")
     raft.release(held)
-    assert raft.has_applied("n1", "k")
+    assert raft.has_applied("n1", "x")
 
     with pytest.raises(NotSetUp, match=r"no message for 'MsgVote'\nin flight:\n.*n1->n2 MsgApp"):
         raft.deliver("MsgVote")
@@ -126,10 +126,10 @@ def test_rules_act_and_mistakes_get_a_sentence(raft, cluster, monitor, clients):
         lambda: raft.deliver(3): "3 is no message",
         lambda: raft.tick(count=0): "at least 1",
         lambda: raft.campaign("n9"): "n9",
-        lambda: monitor.add("n1->n2 MsgApp delay 5ms"): "lets time pass",
-        lambda: monitor.add("n1->n2 MsgApp drop for 2s"): "window of time",
-        lambda: monitor.add("n1->n2 loss 10%"): "acts on packets",
-        lambda: monitor.add(lambda _view: None, on="packets"): "acts on packets",
+        lambda: monitor.add("n1->n2 MsgApp delay 5ms optional"): "lets time pass",
+        lambda: monitor.add("n1->n2 MsgApp drop for 2s optional"): "window of time",
+        lambda: monitor.add("n1->n2 loss 10% optional"): "acts on packets",
+        lambda: monitor.add(lambda _view: None, on="packets", optional=True): "acts on packets",
         lambda: cluster.isolate("n1"): "needs running time",
         lambda: cluster.pause("n1"): "needs running time",
         lambda: cluster.fault("halves").__enter__(): "needs running time",
@@ -147,14 +147,14 @@ def test_rules_act_and_mistakes_get_a_sentence(raft, cluster, monitor, clients):
         raft.write("n1")
 
     raft.require_progress()
-    assert raft.read("n3", "k") == 1
+    assert raft.read("n3", "x") == 1
     with pytest.raises(InputError, match="time runs again"):
         raft.tick()
 
 
 @pytest.mark.cluster(system="pysyncobj", attempts=3)
 def test_a_program_on_glibc_is_stopped_between_the_steps(raft, cluster):
-    raft.write("n1", "k", 3)
+    raft.write("n1", "x", 3)
     raft.stabilize()
     began_ns = raft.now()
     time.sleep(1.2 * raft.traits.election_timeout_s[1])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import itertools
 import os
 import subprocess
@@ -13,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftmon.driver.testing.stepping.quiescence import QuiescenceWatcher, StrictQuiescenceWatcher, pin_to_one_cpu
+from raftmon.driver.testing.stepping.quiescence import QuiescenceWatcher, pin_to_one_cpu
 from raftmon.testing import eventually
 
 WORKS = """
@@ -80,25 +79,6 @@ def test_a_process_that_waits_for_the_cpu_is_not_idle(monkeypatch):
     with ThreadPoolExecutor(1) as thread:
         thread.submit(pin_to_one_cpu, 1).result()
         thread.submit(seen_until_it_sleeps, on_disk=False).result()
-
-
-def test_the_strict_watcher_sees_a_new_thread_of_this_process():
-    finished = threading.Event()
-
-    def work():
-        while not finished.is_set():
-            hashlib.pbkdf2_hmac("sha256", b"", b"", 1_000_000)  # long, and without the interpreter's lock
-
-    with contextlib.closing(StrictQuiescenceWatcher()) as quiet:
-        quiet.watch(())
-        thread = threading.Thread(target=work)
-        thread.start()
-        try:
-            assert not quiet.reached(0.02)
-        finally:
-            finished.set()
-            thread.join()
-        eventually(lambda: quiet.reached(1.0), "idle threads")
 
 
 def test_a_cluster_keeps_to_one_processor_and_its_neighbour_to_another():
