@@ -38,13 +38,23 @@ class ZooKeeperServers:
     def __init__(self, out: Output) -> None:
         self._directory = out.directory  # not the output itself, which is the weak key for this object
         self._labels: dict[int, str] = {}
+        self._addresses: dict[int, str] = {}  # the first that was stated
 
-    def record_address(self, number: int, address: str) -> None:
-        """Record that the server with this number is at ``address:port``."""
+    def record_address(self, number: int, address: str, seen_at: str = "") -> None:
+        """Record that the server with this number is at ``address:port``, and sent this from the host ``seen_at``."""
         if 0 < number < 1 << 63 and address and len(self._labels) < _MAX_SERVERS:
-            name = self._directory.party(address)
+            name = self._directory.claimed(address, seen_at) if seen_at else self._directory.party(address)
+            earlier = self._addresses.setdefault(number, address)
+            if self.label(number) == earlier != name:  # a configuration has its other port
+                self._directory.renamed[earlier] = name
             self._labels[number] = name
             self._directory.renamed[f"server.{number}"] = name
+
+    def identify(self, number: int, seen_at: str) -> str:
+        """Return the label of the server that states this number from the host ``seen_at``."""
+        if self.label(number) == self._addresses.get(number):
+            self.record_address(number, self._addresses[number], seen_at)
+        return self.label(number)
 
     def configuration(self, text: bytes) -> None:
         """Record the servers in the lines ``server.N=host:port:port`` of a configuration."""
@@ -388,7 +398,8 @@ class QuorumTap(FramedTap):
                 message.term = 0
                 if len(content) >= _SERVER_ID_BYTES:
                     server_id = int.from_bytes(content[:_SERVER_ID_BYTES], "big", signed=True)
-                    self.channel.source = self._servers.label(server_id)
+                    seen_at = self.channel.source_address.rpartition(":")[0]
+                    self.channel.source = self._servers.identify(server_id, seen_at)
                     self.peer.channel.target = self.channel.source
 
 
@@ -458,7 +469,7 @@ class ElectionTap(LengthPrefixedTap):
             # A greeting has the protocol's version, the server's id, a size, and the server's addresses.
             server_id = int.from_bytes(raw[8:16], "big", signed=True)
             addresses = raw[20:].decode("utf-8", "replace").split("|")
-            self._servers.record_address(server_id, addresses[0])
+            self._servers.record_address(server_id, addresses[0], self.flow.source)
             self.channel.source = self.peer.channel.target = self._servers.label(server_id)
             return
 

@@ -134,6 +134,7 @@ class Directory:
         self._places: dict[int, tuple[str, int | None]] = {}  # node id -> its IP, and its listening port if known
         self._claims: dict[str, str | None] = {}  # IP in packets -> the IP that the node states; None if ambiguous
         self._names = dict(names or {})  # address -> name, from the topology
+        self._aliases: dict[str, str] = {}  # IP:port that a node states -> the topology's name for its packets' IP
         self._named_by_topology: set[int] = set()
         self._id_by_name: dict[str, int] = {}
 
@@ -219,13 +220,14 @@ class Directory:
     def party(self, address: str) -> str:
         """Return the name of the node at ``IP:port``.
 
-        That is the topology's name, else the address by which the node identified itself, else ``address`` unchanged.
+        That is the topology's name for this address or for the one by which the node identified itself, else the latter
+        address, else ``address`` unchanged.
         """
         host, _, port = address.rpartition(":")
-        if (name := self._names.get(address) or self._names.get(host)) is not None:
-            return name
-        claimed = self._claims.get(host)
-        return f"{claimed}:{port}" if claimed is not None else address
+        claimed_host = self._claims.get(host) or host
+        claimed = address if claimed_host == host else f"{claimed_host}:{port}"
+        names = (self._names.get(each) for each in (address, host, claimed, claimed_host))
+        return next(filter(None, names), None) or self._aliases.get(claimed, claimed)
 
     def claimed(self, address: str, seen_at: str) -> str:
         """Record that a peer at the host ``seen_at`` identifies itself as ``address`` (``IP:port``). Return its name.
@@ -233,12 +235,15 @@ class Directory:
         Two different statements from one host are ignored: nodes on one host (loopback) cannot be distinguished.
         """
         host, _, port = address.rpartition(":")
-        if seen_at != host and port and len(self._claims) < _MAX_NODES:
+        if seen_at != host and port and max(len(self._claims), len(self._aliases)) < _MAX_NODES:
             first_claim = self._claims.setdefault(seen_at, host)
             if first_claim is not None and first_claim != host:
                 self._claims[seen_at] = None
             elif first_claim is not None:
-                self.renamed.setdefault(f"{seen_at}:{port}", self.party(address))
+                seen = f"{seen_at}:{port}"
+                if self.party(address) == address and (name := self.find_given_name(seen)):
+                    self._aliases[address] = self.renamed[address] = name
+                self.renamed.setdefault(seen, self.party(address))
         return self.party(address)
 
     def _find_name(self, address: str) -> str | None:

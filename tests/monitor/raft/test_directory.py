@@ -48,3 +48,15 @@ def test_a_dialer_introduces_itself_as_the_node_that_the_topology_knows():
     dialer.read("10.78.2.2:4321", b"", 0, 0)
     assert dialer.channel.source == listener.channel.target == "n2"
     assert dialer.channel.target == listener.channel.source == "n1"
+
+
+def test_a_given_name_wins_over_the_address_that_a_node_states():
+    directory = Directory({"10.77.2.2": "n2"})
+    assert directory.claimed("db.example:4321", "10.77.2.2") == directory.party("db.example:4321") == "n2"
+    assert directory.renamed["db.example:4321"] == "n2"
+    assert directory.party("db.example:4322") == "db.example:4322"  # another node may be behind that host
+
+
+def test_a_name_for_the_stated_address_also_names_the_one_in_the_packets():
+    directory = Directory({"10.78.2.2": "n2"})
+    assert directory.claimed("10.78.2.2:4321", "10.77.2.2") == directory.party("10.77.2.2:4321") == "n2"
