@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from raftmon.driver.analysis.health.causes import Cause
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.observations.observation import EXITS, Observation, Sign
+from raftmon.driver.analysis.health.observations.silences import keeps_a_connection
+from raftmon.driver.analysis.health.visibility.timing import DRAIN_S, PROMPT_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _STEADY_FACTOR = 1.5  # between the long and the short round trips of a link without a queue
@@ -81,6 +84,10 @@ def list_look_alikes(traffic: PeerTraffic, observation: Observation, cause: Caus
     own = [sent.during(observation.period) for link, sent in traffic.links.items() if link[0] == observation.member]
     if cause is Cause.PAUSED and any(sent.missing_bytes.any() for sent in own):  # it wrote, but that did not arrive
         yield Cause.MTU
+    if observation.sign is Sign.BRIEF_SILENCE and not traffic.is_etcd:
+        later = Interval(observation.period.start_s + PROMPT_S, observation.period.end_s + DRAIN_S)
+        if not keeps_a_connection(traffic, observation.member, later):  # its host may have been off
+            yield Cause.UNREACHABLE
     if cause is Cause.SLOW_LINK and observation.link in traffic.links:
         trips = [
             traffic.round_trips[link].during(observation.period) for link in (observation.link, observation.link[::-1])

@@ -214,10 +214,11 @@ def _find_lack_of_progress(traffic: PeerTraffic) -> str:
     if traffic.is_etcd:
         return ""
     led = Interval(min(each.requests.period.start_s for each in traffic.rhythms), traffic.period.end_s)
-    pauses_s = [gap.length_s for gap in traffic.commits.find_gaps(led, min(traffic.silence_s, led.length_s * 0.9))]
-    if pauses_s:
+    pause = max(traffic.commits.find_gaps(led, 0), key=lambda gap: gap.length_s)
+    is_over = pause.end_s < led.end_s  # of the last one, only the beginning is seen
+    if pause.length_s >= min(traffic.silence_s if is_over else STALL_S, led.length_s * 0.9):
         return (
-            f"no entry was committed for {max(pauses_s):.1f} s. The cluster may have been idle, or its leader may have "
-            "stalled: write to it throughout the capture"
+            f"no entry was committed for {pause.length_s:.1f} s. The cluster may have been idle, or its leader may "
+            "have stalled: write to it throughout the capture"
         )
     return ""

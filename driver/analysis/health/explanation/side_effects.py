@@ -101,7 +101,8 @@ def _find_reach(cause: Explanation, effect: Explanation) -> Interval:
             return period.widen(RETRY_S)
         if cause.is_logged and set(effect.injections) <= set(cause.injections):  # its new process has yet to listen
             return Interval(period.start_s - STALL_S, period.end_s + START_S)
-    if effect.cause is Cause.BEHIND and cause.cause.traits.silences and period.overlap_s(effect.period) > 0:
+    is_aftermath = effect.cause in (Cause.BEHIND, Cause.NO_LEADER) and period.overlap_s(effect.period) > 0
+    if is_aftermath and cause.cause.traits.silences:
         return Interval(period.start_s - KEEPALIVE_S, period.end_s + max(period.length_s, RETRY_S))  # TCP backs off
     longest_s = STALL_S if effect.cause is Cause.SLOW_LINK else KEEPALIVE_S
     return period.widen(min(longest_s, period.length_s / 2))

@@ -30,7 +30,8 @@ _Causes = Mapping[Observation, tuple[Cause, ...]]
 
 def explain_observations(traffic: PeerTraffic, observations: list[Observation]) -> list[Explanation]:
     """Return one problem for each cause, without its side effects, and the most important first."""
-    placed = _join_at_capture_point(traffic, observations)
+    place = _join_at_capture_point if traffic.capture_point else _share_with_isolated_peer
+    placed = place(traffic, observations)
     causes = dict(choose_causes(traffic, each) for each in placed if each.sign in CAUSES)
 
     everything = ByTime(causes)
@@ -54,6 +55,20 @@ def _add_look_alikes(traffic: PeerTraffic, explanation: Explanation) -> Explanat
         return explanation
     further = list_look_alikes(traffic, explanation.observation, explanation.cause)
     return replace(explanation, causes=tuple(dict.fromkeys((*explanation.causes, *further))))
+
+
+def _share_with_isolated_peer(traffic: PeerTraffic, observations: list[Observation]) -> Iterator[Observation]:
+    """Give a silence to its link if the only peer that asked has lost other members too. A follower owes no more."""
+    outages = ByTime(each for each in observations if each.sign in (*_UNHEARD, Sign.BLACKOUT))
+    for observation in observations:
+        if observation.sign is Sign.PEER_UNHEARD:
+            others = [each for each in outages.find(observation.period) if each.ends != observation.ends]
+            is_missed_by_others = any(observation.member in each.ends for each in others)
+            if not is_missed_by_others and any(
+                each.sign is Sign.BLACKOUT and each.ends & observation.ends for each in others
+            ):
+                observation = replace(observation, sign=Sign.BLACKOUT, member="")
+        yield observation
 
 
 def _join_at_capture_point(traffic: PeerTraffic, observations: list[Observation]) -> Iterator[Observation]:

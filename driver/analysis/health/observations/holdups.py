@@ -117,11 +117,13 @@ def _classify_by_member(traffic: PeerTraffic, member: str, waits: Waits) -> Wait
 
     # A halt has its own observation, and the answers to its backlog are all late.
     halts = [traffic.to_period(each.start_ns, each.stop_ns) for each in traffic.run.log.pauses if each.node == member]
-    halts = [each for each in halts if each.length_s >= STALL_S] + life.find_gaps(traffic.period, KEEPALIVE_S)
+    is_halted = to_delays(each for each in halts if each.length_s >= STALL_S).covers(waits)
+    is_only_sign = (waits.awaited == Awaited.HEARTBEAT) & (bool(life) and not traffic.is_etcd)  # without keepalives
+    is_halted |= to_delays(life.find_gaps(traffic.period, KEEPALIVE_S)).covers(waits) & ~is_only_sign
 
     conditions = {
         Holdup.NETWORK: waits.holdup == Holdup.NETWORK,
-        Holdup.OTHER: ~waits.is_own | to_delays(halts).covers(waits) | may_have_resigned,
+        Holdup.OTHER: ~waits.is_own | is_halted | may_have_resigned,
         Holdup.DISK: is_running & may_write & ~is_starved & (waits.awaited != Awaited.ACK),
         Holdup.PROCESS: ~is_running & (is_starved | ~may_write),
     }

@@ -130,7 +130,7 @@ def _select_received(traffic: PeerTraffic, member: str, period: Interval) -> dic
 
 def _divide_at_exit(traffic: PeerTraffic, member: str, gap: Interval) -> Iterator[Observation]:
     closed = find_exit(traffic, member, gap, 1 if _find_refusal(traffic, member, gap) else STREAMS)
-    if not closed or _keeps_a_connection(
+    if not closed or keeps_a_connection(
         traffic, member, Interval(max(closed.period.end_s, gap.start_s) + DRAIN_S, gap.end_s)
     ):
         yield from _divide_at_outages(traffic, member, gap)
@@ -196,7 +196,7 @@ def find_exit(traffic: PeerTraffic, member: str, period: Interval, least: int = 
     return None
 
 
-def _keeps_a_connection(traffic: PeerTraffic, member: str, period: Interval) -> bool:
+def keeps_a_connection(traffic: PeerTraffic, member: str, period: Interval) -> bool:
     """Whether a member's kernel acknowledged data on a connection from well before a period. So its process lives."""
     for link, sent in _select_received(traffic, member, period).items():
         recent = traffic.links[link].during(Interval(period.start_s - STALL_S, period.end_s))
@@ -247,7 +247,7 @@ def _classify_by_kernel(traffic: PeerTraffic, member: str, gap: Interval) -> Ite
     elif is_watched and (ignored := _select_ignored(traffic, member, gap)):
         if _waits_for_probe(traffic, member, gap):
             return
-        is_same_process = gap.start_s == traffic.period.start_s or _keeps_a_connection(traffic, member, gap)
+        is_same_process = gap.start_s == traffic.period.start_s or keeps_a_connection(traffic, member, gap)
         if is_same_process or not traffic.is_etcd:  # a new one listens for a while before it responds
             yield Observation(Sign.SILENCE, gap, ignored.cite(), member=member)
     elif Sight.ETCD | Sight.TCPDUMP | Sight.PAIRED in traffic.sight:

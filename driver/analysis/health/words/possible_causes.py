@@ -30,6 +30,7 @@ _DISK = "Check {disk_metric}`iostat -x 1 5` on {member}."
 _LOGS = "Read the log of {member}, and capture on the other members too."
 _PROXY = "Check whether the server runs on {target}, and what listens on {target_endpoint}."
 _LOSS = "Run `ping -c 100 -i 0.05 {target_host}` on {source}. Then check `ip -s link` and `tc -s qdisc` on the path."
+_PATH = "Run `ping -c 3 {target_host}` on {source}. Check the firewalls and the routes between them."
 _CERTIFICATE = (
     "Run `openssl s_client -connect {endpoint} </dev/null | openssl x509 -noout -dates -issuer -ext "
     "subjectAltName,extendedKeyUsage`. Compare the result with the addresses of {member}, and with the clock and "
@@ -141,10 +142,9 @@ _BY_SIGN = {
     Sign.NEVER_RESPONDS: _Wording(
         "the server of {member} accepts no connection, as when it runs out of file descriptors",
         'Search the log of {member} for "too many open files", and read the Recv-Q of its port in `ss -ltn`.'),
+    Sign.BLACKOUT: _Wording("{member} is cut off from {peer}", _PATH),
     Sign.LOSS_ONE_WAY: _Wording("packets from {source} to {target} are lost", _LOSS),
-    Sign.BLACKOUT_ONE_WAY: _Wording(
-        "all packets from {source} to {target} are lost",
-        "Run `ping -c 3 {target_host}` on {source}. Check the firewalls and the routes between them."),
+    Sign.BLACKOUT_ONE_WAY: _Wording("all packets from {source} to {target} are lost", _PATH),
     Sign.CAMPAIGNS_BETWEEN_HEARTBEATS: _Wording(
         "the election timeout of {member} is too short for that",
         "Compare --heartbeat-interval and --election-timeout of all members: etcd logs both when it starts."),

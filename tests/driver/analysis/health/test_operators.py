@@ -17,6 +17,7 @@ from raftmon.monitor.recorder.message_sink import decode_capture
 
 pytestmark = pytest.mark.slow
 OPERATORS = Path(__file__).with_name("operators")
+RUNS = Path(__file__).parents[3] / "monitor/raft/cuts/data"
 
 
 def name_members(size, address="10.9.{0}.2"):
@@ -161,7 +162,7 @@ def test_two_exits_are_no_lost_quorum_among_an_unknown_number_of_members(explain
 
 def test_a_long_failover_is_no_lost_quorum(explain_json):
     """The leader of five members of dqlite is cut off. The others take 6 s, and two elections, to replace it."""
-    diagnosis = explain_json(Path(__file__).parents[3] / "monitor/raft/cuts/data/dqlite.pcapng.zst")
+    diagnosis = explain_json(RUNS / "dqlite.pcapng.zst")
     assert diagnosis["condition"] == "degraded"
     assert max(each["ms"] for each in diagnosis["incidents"] if each["node"] is None) >= 6000
 
@@ -199,3 +200,38 @@ def test_exits_after_which_the_leader_commits_cost_no_quorum(before_end_s, is_lo
     period = Interval(traffic.period.end_s - before_end_s, traffic.period.end_s)
     exits = [Observation(Sign.SILENCE_AFTER_EXIT, period, member=each) for each in traffic.members[1:]]
     assert (assess(traffic, exits).lost_quorum is not None) == is_lost
+
+
+@pytest.mark.parametrize("system", ["consul", "hashicorp-raft", "zookeeper", "pysyncobj"])
+def test_given_names_replace_the_addresses_that_members_advertise(system, explain_json, capsys):
+    """The packets have 10.77.K.2, and the members call themselves 10.78.K.2."""
+    arguments = [str(RUNS / f"{system}.pcapng.zst"), *name_members(5, "10.77.{0}.2")]
+    names = ["m1", "m2", "m3", "m4", "m5"]
+    assert explain_json(*arguments)["members"] == names
+
+    assert main(["messages", *arguments, "--format=json"]) == 0
+    assert {each[end] for each in json.loads(capsys.readouterr().out) for end in ("from", "to")} == set(names)
+
+
+def test_the_followers_of_an_isolated_leader_are_not_blamed(explain_json):
+    """The host of dqlite's leader m1 fails at 4 s. Its successor m3 is cut off, and m2 and m4 have nothing to send."""
+    first, second = explain_json(RUNS / "dqlite.pcapng.zst", *name_members(5, "10.77.{0}.2"))["findings"]
+    assert (second["member"], second["cause"], second["peers"]) == ("m3", "unreachable", ["m1", "m2", "m4", "m5"])
+    assert (first["member"], "unreachable" in first["alternatives"]) == ("m1", True)
+
+
+def test_a_host_that_keeps_sending_is_not_said_to_be_down(explain_json):
+    """n1 is cut off from n2 and n3."""
+    finding = explain_json(OPERATORS.with_name("data") / "nats-rejecting-follower.pcapng.gz")["findings"][0]
+    assert finding["possible_causes"][0]["reason"] == "n1 is cut off from n2"
+
+
+def test_a_paused_leader_explains_the_time_without_one_in_any_system(explain_json):
+    """OVSDB's leader m2 is paused from 11.2 s to 14.2 s."""
+    diagnosis = explain_json(RUNS / "ovsdb.pcapng.zst", *name_members(5, "10.77.{0}.2"))
+    assert list_causes(diagnosis) == {"m1": "unreachable", "m2": "paused", "m3": "unreachable"}
+
+
+@pytest.mark.parametrize(("length_s", "condition"), [(4, "healthy"), (5, "unknown")])
+def test_commits_that_stop_shortly_before_the_end_are_not_healthy(length_s, condition, explain):
+    assert explain("consul-frozen-leader-disk", keep=lambda second, _: second < length_s)["condition"] == condition
