@@ -51,7 +51,7 @@ from raftmon.driver.cli.output import keep_lines_whole
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.cli.standard_input import is_stream
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.wrapping import terminal_columns
+from raftmon.driver.wrapping import print_wrapped, terminal_columns
 from raftmon.monitor.raft.database.where import FIELDS, parse_where
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
@@ -113,7 +113,7 @@ def _print_transcript(messages: Iterable[dict[str, Any]], recording: Recording, 
     keeps = arguments.verbose
     options = TranscriptOptions(keeps_names=keeps, keeps_numbers=keeps)
     for line in format_transcript(shown, notes, options):
-        print(line)
+        print_wrapped(line, indent=4)
 
 
 def _select_notes(notes: Iterable[NodeNote], recording: Recording, arguments: argparse.Namespace) -> list[NodeNote]:

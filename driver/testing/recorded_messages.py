@@ -117,6 +117,7 @@ class LiveMessages:
 
         versions = list(select_messages(self.database, wanted, zero_ns, _VERSION))
         if unparsed := {version[0]: version for version in versions if version not in self._parsed}:
+            self._reader.update_member_ids()
             for row in select_messages(self.database, Filter(ids=tuple(unparsed)), zero_ns):
                 self._parsed[unparsed[row["id"]]] = self._parse(row)
 

@@ -15,9 +15,10 @@ from raftmon.driver.analysis.account.reading import recall_raft
 from raftmon.driver.analysis.logs.grid import LogGrid, NodeLog
 from raftmon.driver.analysis.logs.tracker import LogTracker, find_arrival_ns
 from raftmon.driver.analysis.messages.arrivals import find_arrival, may_be_stopped
+from raftmon.driver.analysis.messages.reader import MessageReader
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import is_from_capture
-from raftmon.monitor.raft.database.query import busiest_group
+from raftmon.monitor.raft.database.query import Filter, busiest_group, select_forged
 from raftmon.monitor.raft.message import name_group
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.events import NodeDataChanged, NodeLostPower
@@ -36,6 +37,7 @@ _MESSAGES = f"""
         ))
     ORDER BY id
 """
+_FORGED = Filter("MsgApp or MsgHeartbeat")
 _TERMS = "SELECT term, MIN(log_index), MAX(log_index) FROM entries WHERE message = ? GROUP BY term ORDER BY 2"
 _MAX_S = 1e9
 
@@ -112,6 +114,8 @@ def _list_steps(
     for event in recording.log.events:
         if isinstance(event, NodeDataChanged | NodeLostPower):
             steps.append((event.time_ns, partial(tracker.forget, event.node), (event.node,), 0))
+    for forged in map(MessageReader(recording).read, select_forged(wire, _FORGED)):
+        steps.append((forged["time_ns"], partial(tracker.feed, forged), (), 0))
     steps = sorted((step for step in steps if step[0] <= until_ns), key=itemgetter(0))
 
     messages = (

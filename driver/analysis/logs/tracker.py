@@ -21,6 +21,7 @@ from raftmon.driver.analysis.logs.grid import LogGrid, NodeLog
 from raftmon.monitor.raft.treatment import Fate, RuleEffect
 
 _MAX_UNANSWERED = 64
+_RESPONSES = {"MsgApp": "MsgAppResp", "MsgHeartbeat": "MsgHeartbeatResp"}
 
 
 @dataclass(slots=True)
@@ -54,6 +55,7 @@ class _Node:
     appends: list[_Append] = field(default_factory=list)
     heartbeats: deque[tuple[int, int]] = field(default_factory=deque)  # the term and commit index of unanswered ones
     offers: dict[str, tuple[int, int]] = field(default_factory=dict)  # by leader: its last term, and the highest index
+    forgeries: deque[Mapping[str, Any]] = field(default_factory=lambda: deque(maxlen=_MAX_UNANSWERED))  # unanswered
 
 
 class LogTracker:
@@ -102,7 +104,12 @@ class LogTracker:
         if not message["from"] or not message["to"]:
             return
         sender, receiver = self._get_node(message["from"]), self._get_node(message["to"])
-        if message["action"] in (RuleEffect.FORGE, RuleEffect.REWRITE):  # its sender did not write this
+        if message["action"] == RuleEffect.FORGE:  # it has no entries, so it changes no log
+            if kind in _RESPONSES and message["arrival"] != Fate.LOST:
+                receiver.forgeries.append(message)
+        elif forgery := next((each for each in sender.forgeries if _may_answer(message, each)), None):
+            sender.forgeries.remove(forgery)  # this says nothing about the leader's own messages
+        elif message["action"] == RuleEffect.REWRITE:  # its sender did not write this
             if kind in ("MsgApp", "MsgSnap"):
                 self._offer(receiver, message)
         elif kind in ("MsgApp", "MsgHeartbeat", "MsgSnap"):
@@ -281,6 +288,12 @@ def find_arrival_ns(message: Mapping[str, Any]) -> float:
     if message["arrival"] == Fate.UNKNOWN and message["action"] in (RuleEffect.HOLD, RuleEffect.DELAY):
         return math.inf
     return int(message["time_ns"] + round((message["late_ms"] or 0) * 1e6))
+
+
+def _may_answer(response: Mapping[str, Any], request: Mapping[str, Any]) -> bool:
+    if (response["kind"], response["to"]) != (_RESPONSES[request["kind"]], request["from"]):
+        return False
+    return bool(request["kind"] == "MsgHeartbeat" or response["reject"] or response["index"] in (0, request["index"]))
 
 
 def _find_last_index(message: Mapping[str, Any]) -> int:

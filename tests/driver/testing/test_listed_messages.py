@@ -180,3 +180,13 @@ def test_the_fixtures_rules_are_named_after_the_tests_calls():
         raft.only()
         assert world.rules_by_name["only"].condition == "message"
         assert [raft.hold("MsgVote"), raft.hold("MsgApp")] == ["hold #2", "hold #3"]
+
+
+def test_after_none_lists_the_messages_of_the_current_step():
+    with replay("1 n1->n2 MsgVote", "3 n1->n3 MsgVote") as (raft, world):
+        world.wait(bool, 2)
+        raft.allow_all()
+        world.wait(bool, 2)
+        assert [each.target for each in raft.messages("MsgVote")] == ["n2", "n3"]
+        assert [each.target for each in raft.messages("MsgVote", after=None)] == ["n3"]
+        assert [each.target for each in raft.peek("MsgVote", after=None)] == ["n3"]

@@ -19,6 +19,7 @@ from raftmon.driver.storage.recording import Recording
 from raftmon.driver.testing import recorded_messages
 from raftmon.driver.testing.steering.messages import MessageLog
 from raftmon.monitor.dry_run.replay import replay
+from raftmon.monitor.raft.database.query import Filter
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.fields import LISTED_FIELDS, MESSAGE_FIELDS
 from raftmon.monitor.raft.message import Entry, LoggedOperation
@@ -203,3 +204,16 @@ def test_the_fast_csv_equals_that_of_each_single_message(tmp_path):
     fast, plain = (list_messages(Recording.open(tmp_path), MessageQuery(), print) for _ in range(2))
     csv.writer(expected).writerows(map(format_row, plain.messages))
     assert "".join(fast.csv_lines) == expected.getvalue()
+
+
+def test_a_member_that_was_added_during_a_test_has_its_id(tmp_path):
+    store = MessageStore(tmp_path / "messages.sqlite", {"names": {"a1" * 8: "n1"}}, live=True)
+    store.add(message("MsgHeartbeat", "n1", "n2", at_ms=1), None, True)
+    store.settle()
+    live = recorded_messages.LiveMessages(tmp_path)
+    assert [each.from_id for each in live.select(Filter())] == ["a1" * 8]
+
+    store.set_meta({"names": {"a1" * 8: "n1", "b4" * 8: "n4"}})
+    store.add(message("MsgHeartbeatResp", "n4", "n1", at_ms=2), None, True)
+    store.finish([], {}, [])
+    assert [each.from_id for each in live.select(Filter())] == ["a1" * 8, "b4" * 8]

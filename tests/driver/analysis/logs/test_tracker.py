@@ -177,3 +177,8 @@ def test_the_messages_of_a_broken_server_still_give_a_grid(messages):
     for log in grid.values():
         assert log.last_index <= log.possible_index
         assert list(log.spans) == sorted(log.spans)
+
+
+def test_a_forged_append_of_a_later_term_shortens_no_log():
+    forged = make_message("MsgApp", "n1", "n2", 9, index=2, log_term=2, action="forge")
+    assert track(*START, forged, make_message("MsgAppResp", "n2", "n1", 9, index=2)).read("n2").terms(1) == [1, 2, 2]

@@ -3,6 +3,8 @@
 import gzip
 from pathlib import Path
 
+import pytest
+
 from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.driver.cli import main
 from tests.driver.analysis.messages.recordings import announce, record
@@ -62,3 +64,16 @@ def test_a_forged_or_rewritten_message_is_marked_in_a_diagram_and_in_a_transcrip
 
     assert main(["messages", str(messages), "--format", "transcript"]) == 0
     assert capsys.readouterr().out.count("[rewritten]") == 2
+
+
+@pytest.mark.parametrize(
+    ("where", "leaders"),
+    [("group = busy", ["n1 leads term 2"]), ("group = quiet", ["n3 leads term 7"]), ("MsgHeartbeat", [])],
+)
+def test_a_diagram_has_the_leaders_of_its_only_group(where, leaders, tmp_path, capsys):
+    busy = [message("MsgHeartbeat", "n1", "n2", 2, commit=9, group="busy") for _ in range(5)]
+    record(tmp_path, *busy[:2], message("MsgHeartbeat", "n3", "n2", 7, commit=1, group="quiet"), *busy[2:])
+
+    assert main(["messages", str(tmp_path), "--format", "mermaid", "--where", where]) == 0
+    notes = [line for line in capsys.readouterr().out.splitlines() if "Note over" in line]
+    assert [note.partition(" s ")[2] for note in notes] == leaders
