@@ -162,8 +162,8 @@ class Diagnosis:
         is_brief = bool(self.brief_headline) and not with_evidence
         lines = [*(each.text for each in self.facts), ""] if self.facts else []
         lines += [self.brief_headline if is_brief else self.headline] if self.headline else []
-        told = tell_incidents(self.incidents, _MAX_INCIDENTS)
-        for text in map(Incident.format_evidence, self.incidents) if with_evidence else told:
+        sentences = tell_incidents(self.incidents, _MAX_INCIDENTS)
+        for text in map(Incident.format_evidence, self.incidents) if with_evidence else sentences:
             lines += ["", *text.split("\n")]
         findings = self.select_findings(with_repeats=with_repeats)
         for finding in findings:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import sqlite3
 import sys
 from bisect import bisect_left
-from collections.abc import Iterable
 from functools import cached_property
 from pathlib import Path
 
@@ -93,18 +92,6 @@ class Arrivals:
     def _captured_delays_ms(self) -> dict[int, float]:
         packets = () if self._capture is None else read_capture(self._capture)
         return {packet.number: parse_treatment(packet.comment).delay_ms for packet in packets if packet.comment}
-
-
-def find_first_crossing_ns(
-    wire: sqlite3.Connection, links: Iterable[tuple[str, str]], since_ns: int, until_ns: int
-) -> int | None:
-    """Return when a message first got through on one of the links, between two times. A link's delay is not added."""
-    query = """
-        SELECT MIN(time_ns + COALESCE(late_ns, 0)) FROM messages WHERE source = ? AND target = ?
-            AND (late_ns OR (arrival IS NULL AND delivered IS NOT 0)) AND time_ns + COALESCE(late_ns, 0) BETWEEN ? AND ?
-    """
-    rows = (wire.execute(query, (*link, since_ns, until_ns)).fetchone() for link in links)
-    return min((time_ns for (time_ns,) in rows if time_ns), default=None)
 
 
 def list_copies_ms(message: sqlite3.Row) -> list[float]:

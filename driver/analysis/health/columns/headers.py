@@ -11,13 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.payloads import (
-    Content,
-    classify_payloads,
-    read_age_s,
-    read_learners,
-    read_peer_urls,
-)
+from raftmon.driver.analysis.health.columns.payloads import Content, classify_payloads, read_age_s, read_learners
 from raftmon.driver.analysis.health.columns.series import Column, Series
 from raftmon.monitor.packets.headers import (
     IPV4_HEADER_BYTES,
@@ -91,7 +85,6 @@ class HeaderReader:
 
     def __init__(self, zero_ns: int) -> None:
         self.learners: dict[str, float] = {}  # hexadecimal member ID -> when a member list first named it a learner
-        self.peer_urls: dict[tuple[int, str], int] = {}  # (code of a host, URLs that it states) -> the first packet
         self._zero_ns = zero_ns
         self._alias_of: dict[bytes, int] = {}  # IPv6 addresses get numbers in 0.0.0.0/8, which no host has
         self._aliased: list[bytes] = []
@@ -122,7 +115,7 @@ class HeaderReader:
         held_s = np.zeros(len(batch), np.float32)
         held_s[list(treatments)] = list(map(_measure_hold_s, treatments.values()))
         is_spliced = np.zeros(len(batch), bool)
-        is_spliced[list(treatments)] = [any(step.splices for step in found.steps) for found in treatments.values()]
+        is_spliced[list(treatments)] = [any(step.splices for step in each.steps) for each in treatments.values()]
 
         heads = np.array([packet.data for packet in batch], f"S{_LAYOUT.itemsize}")
         raw = heads.view(_LAYOUT)
@@ -145,9 +138,6 @@ class HeaderReader:
             age_s[row] = read_age_s(batch[row])
             for ident in read_learners(batch[row]):
                 self.learners.setdefault(ident, float(time_s[row]))
-        for row in np.flatnonzero(content == Content.HTTP_REQUEST):
-            if urls := read_peer_urls(batch[row]):
-                self.peer_urls.setdefault((int(raw["source"][row]) << 16, urls), batch[row].number)
 
         headers = Headers(
             time_s=time_s,

@@ -14,8 +14,7 @@ from raftmon.monitor.packets.link_layer import CapturedPacket
 
 _PROBE_TIME = re.compile(rb'\{"OK":true,"Now":"([^"]{20,40})"')  # etcd's response to GET /raft/probing
 _LEARNER = re.compile(rb'"id":(\d{1,20}),"peerURLs":\[[^]]{0,500}\],"isLearner":true')  # and to GET /members
-_PEER_URLS = re.compile(rb"\r\nX-Peerurls: ([!-~]{1,500})\r\n")
-_BEGINNING = re.compile(rb"[\x15-\x17]\x03[\x00-\x03]|(?P<http>GET (?=/)|POST(?= /)|HTTP(?=/1))")
+_BEGINNING = re.compile(rb"[\x15-\x17]\x03[\x00-\x03]|GET (?=/)|POST(?= /)|HTTP(?=/1)")
 
 
 class Content(IntEnum):
@@ -55,12 +54,6 @@ def read_learners(response: CapturedPacket) -> list[str]:
     return [f"{int(ident):x}" for ident in _LEARNER.findall(response.data)]
 
 
-def read_peer_urls(request: CapturedPacket) -> str:
-    """Return the URLs that the sender of a request states as its own, separated by commas. Empty if it states none."""
-    stated = _PEER_URLS.search(request.data, 0, 1500)
-    return stated[1].decode() if stated else ""
-
-
 def blank_payload(payload: bytes) -> bytes:
     """Return a payload with zeros for all that this module does not read, so that its diagnosis stays the same."""
     blank = bytearray(len(payload))
@@ -69,10 +62,7 @@ def blank_payload(payload: bytes) -> bytes:
         return bytes(blank)
 
     kept = [beginning]
-    if beginning["http"]:
-        headers = payload.partition(b"\r\n\r\n")[0] + b"\r\n"  # the body of a request may be a snapshot
-        kept += _PEER_URLS.finditer(headers)
-    if beginning["http"] == b"HTTP":
+    if beginning[0] == b"HTTP":
         kept += [*_PROBE_TIME.finditer(payload), *_LEARNER.finditer(payload)]
     for match in kept:
         blank[match.start() : match.end()] = payload[match.start() : match.end()]

@@ -70,17 +70,17 @@ def find_injections(
         if fitting and is_measured and mechanisms & _ON_PACKETS and not find_held_packets(traffic, observation):
             fitting = [each for each in fitting if not each.mechanisms or not each.mechanisms <= _ON_PACKETS]
 
-    found = select_injections(fitting, members, *traffic.to_ns(period), mechanisms)
-    if not found and causes[0] is Cause.NO_LEADER:  # TCP may deliver a higher term long after the heal
+    matching = select_injections(fitting, members, *traffic.to_ns(period), mechanisms)
+    if not matching and causes[0] is Cause.NO_LEADER:  # TCP may deliver a higher term long after the heal
         since_s = traffic.find_oldest_campaign_s(Interval(period.start_s - STALL_S / 2, period.start_s + STALL_S / 2))
         if since_s is not None:
             stall = Interval(since_s, period.start_s)
             return select_injections(fitting, traffic.members, *traffic.to_ns(stall), (Mechanism.LOSS,))
-    if not found and causes[0] is Cause.ELECTIONS:  # a member campaigns in vain if the others are silent
+    if not matching and causes[0] is Cause.ELECTIONS:  # a member campaigns in vain if the others are silent
         onset = Interval(period.start_s, period.start_s)
         silencing = (Mechanism.KILL, Mechanism.PAUSE, Mechanism.LOSS)
         return select_injections(fitting, traffic.members, *traffic.to_ns(onset), silencing)
-    return found
+    return matching
 
 
 def find_origin(traffic: PeerTraffic, observation: Observation, cause: Cause) -> Origin:

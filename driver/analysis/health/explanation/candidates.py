@@ -28,7 +28,7 @@ _SIGNS: dict[tuple[Cause, ...], tuple[Sign, ...]] = {
     (Cause.MTU,): (Sign.LARGE_GAPS, Sign.LARGE_RETRANSMISSIONS),
     (Cause.SLOW_LINK,): (Sign.SLOW_ONE_WAY, Sign.SLOW_ROUND_TRIP),
     (Cause.NARROW_LINK,): (Sign.QUEUE, Sign.POLICER),
-    (Cause.MOVED,): (Sign.STATES_OTHER_ADDRESS, Sign.OTHER_ADDRESS_DIALLED),
+    (Cause.MOVED,): (Sign.OTHER_ADDRESS_DIALLED,),
     (Cause.MOVED, Cause.UNRESOLVED, Cause.REFUSED): (Sign.NOT_DIALLED,),
     (Cause.UNRESOLVED, Cause.REFUSED): (Sign.DIALS_NO_PEER,),
     (Cause.CERTIFICATE,): (

@@ -68,8 +68,8 @@ class Assessment:
 
 def assess(traffic: PeerTraffic, observations: list[Observation]) -> Assessment:
     """Explain a cluster's observations, and decide its condition."""
-    found, observations = observations, list(end_at_removals(traffic, observations))
-    gone = {each.member for each in found if each.sign in LEAVING and each.period.end_s >= traffic.period.end_s}
+    detected, observations = observations, list(end_at_removals(traffic, observations))
+    gone = {each.member for each in detected if each.sign in LEAVING and each.period.end_s >= traffic.period.end_s}
     explanations = [
         replace(each, has_left=each.member in gone and each.observation.sign is not Sign.REMOVED_ERROR)
         for each in explain_observations(traffic, observations)
@@ -92,7 +92,7 @@ def assess(traffic: PeerTraffic, observations: list[Observation]) -> Assessment:
     return Assessment(
         traffic=traffic,
         members=members,
-        observations=found,
+        observations=detected,
         leader=leader,
         explanations=explanations,
         notes=list(_select_notes(traffic, observations, explanations)),

@@ -24,16 +24,16 @@ from raftmon.setup.util.numeric_order import sort_numerically
 
 def find_incidents(traffic: PeerTraffic, explanations: list[Explanation], *, has_lost_quorum: bool) -> list[Incident]:
     """Return the times in which the cluster had no leader, or a member with a problem followed none."""
-    is_one_link = not (traffic.shows_all_links or traffic.capture_point or traffic.is_etcd)  # of a follower, perhaps
-    if not explanations or is_one_link:
+    is_single_link = not (traffic.shows_all_links or traffic.capture_point or traffic.is_etcd)  # of a follower, perhaps
+    if not explanations or is_single_link:
         return []
     raft = recall_raft(traffic.recording).select_group(traffic.groups[0])
     if traffic.foreign or not raft.tenures:
         raft = replace(raft, tenures=list(_infer_tenures(traffic)), elections=())
     if traffic.capture_point:  # a leader announces no commit to a member that lacks the entry
         raft = replace(raft, first_commits_ns={})
-    found = [_to_fault(traffic, each) for each in explanations if each.cause.traits.is_root and not each.injections]
-    faults = [*traffic.run.injections, *found]
+    roots = (each for each in explanations if each.cause.traits.is_root and not each.injections)
+    faults = [*traffic.run.injections, *(_to_fault(traffic, each) for each in roots)]
     account = Account(
         zero_ns=traffic.zero_ns,
         raft=raft,

@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterator, Sequence
 
 from raftmon.driver.analysis.health.causes import Cause, CauseRole
-from raftmon.driver.analysis.health.columns.series import Interval
+from raftmon.driver.analysis.health.columns.series import Interval, to_delays
 from raftmon.driver.analysis.health.explanation.course import Course, find_course
 from raftmon.driver.analysis.health.explanation.explanation import Explanation
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
@@ -27,8 +27,10 @@ def find_repeats(
         if not explanation.injections or is_defect or find_crash(traffic, explanation):
             continue
         own = _select_incidents(explanation, incidents)
-        told = sorted(_list_told_periods(traffic, explanation, own))
-        if told and _measure_rest_s(find_extent(traffic, explanation), told) < traffic.stall_s:
+        extent = find_extent(traffic, explanation)
+        known = [each.clip(extent) for each in _list_known_periods(traffic, explanation, own)]
+        covered_s = to_delays(each for each in known if each.length_s > 0).measure_cover_s(extent)
+        if known and extent.length_s - covered_s < traffic.stall_s:
             repeats[explanation] = next(iter(own), None)
     return repeats
 
@@ -68,7 +70,7 @@ def _select_incidents(explanation: Explanation, incidents: Sequence[Incident]) -
     return sorted(own, key=lambda each: (each.node is None, -each.measure_shared_ms(*explanation.period)))
 
 
-def _list_told_periods(
+def _list_known_periods(
     traffic: PeerTraffic, explanation: Explanation, incidents: Sequence[Incident]
 ) -> Iterator[Interval]:
     """Yield the times of which the reader knows already that the member was in this problem."""
@@ -85,13 +87,3 @@ def _list_told_periods(
         if incident.at_least:  # it has no end, so only a member that never recovers from a healed fault is news
             is_over = find_course(traffic, explanation) is not Course.ONGOING
             yield Interval(incident.end_s, math.inf if is_over else max(each.end_s for each in in_force))
-
-
-def _measure_rest_s(period: Interval, covers: Sequence[Interval]) -> float:
-    """Return the longest part of a period that none of some sorted periods covers."""
-    longest_s = 0.0
-    covered_s = period.start_s
-    for cover in covers:
-        longest_s = max(longest_s, min(cover.start_s, period.end_s) - covered_s)
-        covered_s = max(covered_s, cover.end_s)
-    return max(longest_s, period.end_s - covered_s)

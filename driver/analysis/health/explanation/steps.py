@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.health.columns.series import Interval, merge_series
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.attribution import choose_causes, find_injections, find_origin
 from raftmon.driver.analysis.health.explanation.candidates import CAUSES, list_look_alikes
 from raftmon.driver.analysis.health.explanation.explanation import ByTime, Explanation, Origin
@@ -19,19 +19,17 @@ from raftmon.driver.analysis.health.observations.observation import Observation,
 from raftmon.driver.analysis.health.observations.waits import Awaited, Holdup, Waits
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, PROMPT_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
-from raftmon.driver.analysis.messages.arrivals import find_first_crossing_ns
 from raftmon.setup.util.events import NodeDied
 from raftmon.setup.util.numeric_order import sort_numerically
 
-_STEADY_TICKS_PER_S = 4  # more than keepalives and probes cause
 _UNHEARD = (Sign.NO_ROUTE, Sign.PEER_UNHEARD, Sign.UNHEARD)
 _Causes = Mapping[Observation, tuple[Cause, ...]]
 
 
 def explain_observations(traffic: PeerTraffic, observations: list[Observation]) -> list[Explanation]:
     """Return one problem for each cause, without its side effects, and the most important first."""
-    place = _join_at_capture_point if traffic.capture_point else _share_with_isolated_peer
-    placed = place(traffic, observations)
+    here = traffic.capture_point
+    placed = _join_at_capture_point(traffic, here, observations) if here else _share_with_isolated_peer(observations)
     causes = dict(choose_causes(traffic, each) for each in placed if each.sign in CAUSES)
 
     everything = ByTime(causes)
@@ -47,7 +45,7 @@ def explain_observations(traffic: PeerTraffic, observations: list[Observation]) 
             explanations.append(_make_explanation(traffic, member, period, {each: causes[each] for each in parts}))
     explanations = join_patterns(traffic, drop_side_effects(traffic, explanations))
     explanations = [_add_silence(traffic, each, waits.get(each.member)) for each in explanations]
-    return rank_explanations([_add_look_alikes(traffic, _end_with_contact(traffic, each)) for each in explanations])
+    return rank_explanations([_add_look_alikes(traffic, each) for each in explanations])
 
 
 def _add_look_alikes(traffic: PeerTraffic, explanation: Explanation) -> Explanation:
@@ -57,31 +55,23 @@ def _add_look_alikes(traffic: PeerTraffic, explanation: Explanation) -> Explanat
     return replace(explanation, causes=tuple(dict.fromkeys((*explanation.causes, *further))))
 
 
-def _share_with_isolated_peer(traffic: PeerTraffic, observations: list[Observation]) -> Iterator[Observation]:
-    """Give a silence to its link if the only peer that asked has lost other members too. A follower owes no more."""
+def _share_with_isolated_peer(observations: list[Observation]) -> Iterator[Observation]:
+    """Give a silence to its link if the only peer that asked is cut off from others. The member had nothing to send."""
     outages = ByTime(each for each in observations if each.sign in (*_UNHEARD, Sign.BLACKOUT))
     for observation in observations:
-        if observation.sign is Sign.PEER_UNHEARD:
-            others = [each for each in outages.find(observation.period) if each.ends != observation.ends]
-            is_missed_by_others = any(observation.member in each.ends for each in others)
-            if not is_missed_by_others and any(
-                each.sign is Sign.BLACKOUT and each.ends & observation.ends for each in others
-            ):
-                observation = replace(observation, sign=Sign.BLACKOUT, member="")
-        yield observation
+        others = [each for each in outages.find(observation.period) if each.ends != observation.ends]
+        is_missed = any(observation.member in each.ends for each in others)
+        is_peer_cut_off = any(each.sign is Sign.BLACKOUT and each.ends & observation.ends for each in others)
+        is_of_link = observation.sign is Sign.PEER_UNHEARD and is_peer_cut_off and not is_missed
+        yield replace(observation, sign=Sign.BLACKOUT, member="") if is_of_link else observation
 
 
-def _join_at_capture_point(traffic: PeerTraffic, observations: list[Observation]) -> Iterator[Observation]:
+def _join_at_capture_point(traffic: PeerTraffic, here: str, observations: list[Observation]) -> Iterator[Observation]:
     """Give silences to the links of the capturing member if it hears no peer at all. One peer shows that they work."""
-    here = traffic.capture_point
     peers = tuple(sort_numerically(set(traffic.members) - {here}))
     unheard = [each for each in observations if each.sign in _UNHEARD and len(peers) > 1]
     for observation in observations:
-        if (
-            here
-            and observation in unheard
-            and (observation.sign, observation.period) != (Sign.NO_ROUTE, traffic.period)
-        ):
+        if observation in unheard and (observation.sign, observation.period) != (Sign.NO_ROUTE, traffic.period):
             together = {each.member for each in unheard if _coincide(traffic, each.period, observation.period)}
             if together == set(peers):
                 sign, link = Sign.ALL_PEERS_UNHEARD, (here, observation.member)
@@ -89,10 +79,10 @@ def _join_at_capture_point(traffic: PeerTraffic, observations: list[Observation]
         yield observation
 
 
-def _coincide(traffic: PeerTraffic, one: Interval, other: Interval) -> bool:
+def _coincide(traffic: PeerTraffic, first: Interval, second: Interval) -> bool:
     """Whether two problems began together and ended together, as far as keepalives and redials can show."""
-    both_last = (one.end_s >= traffic.period.end_s) == (other.end_s >= traffic.period.end_s)
-    return both_last and abs(one.start_s - other.start_s) < KEEPALIVE_S and abs(one.end_s - other.end_s) < RETRY_S
+    both_last = (first.end_s >= traffic.period.end_s) == (second.end_s >= traffic.period.end_s)
+    return both_last and abs(first.start_s - second.start_s) < KEEPALIVE_S and abs(first.end_s - second.end_s) < RETRY_S
 
 
 def _add_silence(traffic: PeerTraffic, explanation: Explanation, waits: Waits | None) -> Explanation:
@@ -114,21 +104,6 @@ def _add_silence(traffic: PeerTraffic, explanation: Explanation, waits: Waits | 
     if waits.span.start_s <= start_s + PROMPT_S and waits.span.end_s <= explanation.period.end_s + STALL_S:
         return replace(explanation, ignored_leader=traffic.members[waits.peer[0]])
     return explanation
-
-
-def _end_with_contact(traffic: PeerTraffic, explanation: Explanation) -> Explanation:
-    """End a cut in the monitor with the first Raft message that crossed it. A probe that gets through is no contact."""
-    links = [link for peer in explanation.peers for link in ((explanation.member, peer), (peer, explanation.member))]
-    drops = merge_series(traffic.network.undelivered[link] for link in links if link in traffic.network.undelivered)
-    drops = drops.during(explanation.period)
-    if explanation.cause is not Cause.UNREACHABLE or explanation.ignored_leader or not drops:
-        return explanation
-    longest_backoff_s = max(explanation.period.length_s, RETRY_S)
-    since_ns, until_ns = traffic.to_ns(Interval(drops.period.end_s, explanation.period.end_s + longest_backoff_s))
-    arrived_ns = find_first_crossing_ns(traffic.database, links, since_ns, until_ns)
-    if arrived_ns is None:
-        return explanation
-    return replace(explanation, period=Interval(explanation.period.start_s, traffic.to_seconds(arrived_ns)))
 
 
 def _choose_end(
@@ -158,22 +133,15 @@ def _choose_end(
 
 
 def _has_steady_peer(traffic: PeerTraffic, member: str, other: str, period: Interval) -> bool:
-    """Whether a member exchanges heartbeats with a peer besides ``other``. With TLS, their rate shows that."""
-    for each in traffic.replications:
-        pair = (each.leader, each.follower)
-        if member in pair and other not in pair and each.responses.during(period):
-            return True
-    return not traffic.replications and any(
-        writes.during(period).count_ticks() >= _STEADY_TICKS_PER_S * period.length_s
-        for (source, target), writes in traffic.writes.items()
-        if target == member and source != other
-    )
+    """Whether a member exchanges heartbeats with a peer besides ``other``."""
+    own = (each for each in traffic.rhythms if member in (each.leader, each.follower))
+    return any(other not in (each.leader, each.follower) and each.replies.during(period) for each in own)
 
 
-def _may_be_one(one: Interval, other: Interval) -> bool:
+def _may_be_one(first: Interval, second: Interval) -> bool:
     """Whether the problems of two links can be one. Signs on a quiet link are rare, so their periods may differ."""
-    differ_s = max(abs(one.start_s - other.start_s), abs(one.end_s - other.end_s))
-    return one.overlap_s(other) > -STALL_S and differ_s < RETRY_S
+    differ_s = max(abs(first.start_s - second.start_s), abs(first.end_s - second.end_s))
+    return first.overlap_s(second) > -STALL_S and differ_s < RETRY_S
 
 
 def _split_into_episodes(

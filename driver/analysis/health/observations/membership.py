@@ -5,14 +5,12 @@ Nothing is expected of a member while it is removed, so ``end_at_removals`` cuts
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Iterator
 from dataclasses import replace
-from urllib.parse import urlsplit
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import Citation, Interval, Series, merge_series
+from raftmon.driver.analysis.health.columns.series import Interval, Series, merge_series
 from raftmon.driver.analysis.health.members.roster import UNKNOWN_PEER, Link
 from raftmon.driver.analysis.health.observations.connections import find_rejections
 from raftmon.driver.analysis.health.observations.observation import Observation, Sign
@@ -36,9 +34,7 @@ def find_moved_members(traffic: PeerTraffic) -> Iterator[Observation]:
             continue
         member, peer = link
         old = [each for each in silent if (peer, each) in traffic.links]
-        if stated := _find_stated_move(traffic, member, silent):
-            yield stated
-        elif old and member not in traffic.network.listeners:
+        if old and member not in traffic.network.listeners:
             yield Observation(
                 Sign.OTHER_ADDRESS_DIALLED,
                 traffic.period,
@@ -51,25 +47,6 @@ def find_moved_members(traffic: PeerTraffic) -> Iterator[Observation]:
             yield _classify_one_sided_calls(traffic, link, calls)
 
 
-def _find_stated_move(traffic: PeerTraffic, member: str, silent: list[str]) -> Observation | None:
-    """Return the request in which a member states another address than its own, if nobody answers there."""
-    roster = traffic.network.roster
-    answering = {end.host for each, end in traffic.network.listeners.items() if each not in silent}
-    for (host, urls), packet in traffic.peer_urls.items():
-        stated = _find_stated_host(urls)
-        if stated and roster.name_host(host) == member and stated not in (host, *answering):
-            former = roster.name_host(stated)
-            return Observation(
-                Sign.STATES_OTHER_ADDRESS,
-                traffic.period,
-                Citation(packet),
-                member=member,
-                stated=stated,
-                former_name=former if former != member else "",
-            )
-    return None
-
-
 def _select_one_sided_calls(traffic: PeerTraffic, link: Link) -> Series | None:
     """Return the packets on connections of a link's source, if they span the recording and the target opens none."""
     sent, received = traffic.links[link], traffic.links[link[::-1]]
@@ -79,14 +56,6 @@ def _select_one_sided_calls(traffic: PeerTraffic, link: Link) -> Series | None:
     if responses.count_ticks(STALL_S) < max(RETRY_S / 2, traffic.period.length_s / 3):
         return None
     return sent if responses.period.length_s >= _LASTING_SHARE * traffic.period.length_s else None
-
-
-def _find_stated_host(urls: str) -> str | None:
-    """Return the address in a peer URL. None if it is a name, or if there are several."""
-    try:
-        return None if "," in urls else str(ipaddress.ip_address((urlsplit(urls).hostname or "").partition("%")[0]))
-    except ValueError:
-        return None
 
 
 def _classify_one_sided_calls(traffic: PeerTraffic, link: Link, calls: Series) -> Observation:

@@ -47,7 +47,6 @@ class Sign(Enum):
     HELD_PACKETS = "the monitor {acted} packets from {source} to {target} ({seen})"  # step 4 measures them
 
     # membership.py
-    STATES_OTHER_ADDRESS = "{member} states {stated} in its peer URL ({seen}), where nothing answers"
     OTHER_ADDRESS_DIALLED = "{member} keeps connections to {peer} (packet {packet}), which dials {former} in vain"
     DIALS_NO_PEER = "{source} accepts the connections of {target} (packet {packet}), but opens none"
     NOT_DIALLED = "{target} keeps connections to {source} (packet {packet}), but no peer dials {target}"

@@ -88,7 +88,7 @@ def find_wrong_clocks(traffic: PeerTraffic) -> Iterator[Observation]:
 
     # Of two clocks, the one nearer to the capture's is taken to be right.
     typical_s = {member: each.median_s for member, each in ages.items()}
-    usual_s = min(typical_s.values(), key=lambda one: (sum(abs(one - each) for each in typical_s.values()), abs(one)))
+    usual_s = min(typical_s.values(), key=lambda age: (sum(abs(age - each) for each in typical_s.values()), abs(age)))
     for member, each in ages.items():
         behind_s = each.delay_s - usual_s
         if np.abs(behind_s).min() >= _CLOCK_LIMIT_S > np.ptp(behind_s):

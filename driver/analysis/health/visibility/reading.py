@@ -70,7 +70,6 @@ def read_clusters(recording: Recording) -> list[PeerTraffic]:
             replications=[each for each in replications if each.leader in members],
             foreign=everyone - members,
             listed_learners=reader.learners,
-            peer_urls={(reader.to_endpoint(code).host, urls): seen for (code, urls), seen in reader.peer_urls.items()},
             named=set(recording.names.values()),
             absent=absent if members is clusters[0] else {},
             run=read_run(recording),

@@ -68,7 +68,6 @@ class PeerTraffic:
     network: PeerNetwork
     replications: list[Replication]
     listed_learners: dict[str, float]  # see ``HeaderReader.learners``
-    peer_urls: dict[tuple[str, str], int]  # the first packet in which a host states these URLs as its own
     foreign: Set[str]  # the members of the recording's other clusters
     named: Set[str]  # by the user or the run
     absent: dict[str, str]  # the address of each member that the user named, and that has no packet
@@ -156,9 +155,9 @@ class PeerTraffic:
         is_counted = self.is_etcd or len(self.named) > 2 or self.capture_point in self.find_leaders(self.period)
         return self.shows_all_links or (self.size > 2 and is_counted)
 
-    def shows_link(self, one: str, other: str) -> bool:
+    def shows_link(self, member: str, peer: str) -> bool:
         """Whether the packets between two members pass the capture point."""
-        return self.capture_point in (None, one, other)
+        return self.capture_point in (None, member, peer)
 
     @cached_property
     def held_messages(self) -> list[HeldMessages]:

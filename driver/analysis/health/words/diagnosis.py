@@ -103,7 +103,7 @@ def _describe_examined(clusters: list[Assessment]) -> str:
     if time_of_day := format_time_of_day(first, first.period):
         parts.append(time_of_day)
     packets = sum(len(sent) for each in traffics for sent in each.links.values())
-    messages = sum(len(each.requests) + len(each.responses) for one in traffics for each in one.replications)
+    messages = sum(len(each.requests) + len(each.responses) for traffic in traffics for each in traffic.replications)
     parts += [counted(count, unit) for count, unit in ((packets, "packet"), (messages, "Raft message")) if count]
 
     topics = {each.shorten(member): list(list_examined(each, member)) for each in traffics for member in each.members}

@@ -1,4 +1,4 @@
-"""Writes the headline: the condition, who is with a problem, whether that is over, and who leads."""
+"""Writes the headline: the condition, who has a problem, whether that is over, and who leads."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ def _list_explanations(traffic: PeerTraffic, explanations: list[Explanation]) ->
     for label, alike in by_label.items():
         subjects = {subject for each in alike for subject in each.list_places(traffic)}
         periods = sorted(each.period for each in alike)
-        are_apart = all(one.end_s < other.start_s for one, other in itertools.pairwise(periods))
+        are_apart = all(earlier.end_s < later.start_s for earlier, later in itertools.pairwise(periods))
         is_in_turn = len(subjects) > 1 and len(periods) > 1 and are_apart
         parts.append(f"{_name_members(traffic, subjects)} ({label}{', one after the other' if is_in_turn else ''})")
     return enumerated(parts)
@@ -159,8 +159,8 @@ def _describe_lost_quorum(assessment: Assessment, lost: LostQuorum) -> str:
     traffic, size = assessment.traffic, lost.size
     outages = [each for each in assessment.incidents if each.node is None]
     when = "" if lost.period == traffic.period else f" {format_period(traffic, lost.period)}"
-    if told := next((each for each in outages if each.measure_shared_ms(*lost.period)), None):
-        when = f" in the outage at {told.start_s:z.1f} s" if len(outages) > 1 else ""
+    if outage := next((each for each in outages if each.measure_shared_ms(*lost.period)), None):
+        when = f" in the outage at {outage.start_s:z.1f} s" if len(outages) > 1 else ""
     if lost.left is None:
         what = "no majority of the members was connected"
     elif lost.left > size // 2:

@@ -125,8 +125,6 @@ _BY_SIGN = {
     Sign.ALARM_SIZED_ENTRIES: _Wording("the database has reached its quota, unless these are tiny puts", _QUOTA),
     Sign.LEADER_REMOVED: _Wording(
         "", "If a leader hands over before its removal, the others need not wait for their election timeout."),
-    Sign.STATES_OTHER_ADDRESS: _Wording(
-        "{member} has moved", _WORDINGS[Cause.MOVED].check, _describe_repair("correct the address or the peer URL")),
     Sign.OTHER_ADDRESS_DIALLED: _Wording("{former} has probably moved to {member}", _WORDINGS[Cause.MOVED].check),
     Sign.ALL_PEERS_UNHEARD: _Wording(
         "{source} is cut off, or the hosts of {peers} are all down", _WORDINGS[Cause.UNREACHABLE].check),

@@ -81,15 +81,6 @@ def test_a_sign_names_no_cause_and_has_only_causes_that_look_alike():
     assert all({first, other} in INDISTINGUISHABLE for first, *others in CAUSES.values() for other in others)
 
 
-def test_of_a_peer_url_only_the_address_is_printed(explain_json, copy_capture):
-    def forge(packet):
-        return [re.sub(rb"(X-Peerurls: http://[\d.]+:)2380", rb"\g<1>1;id", packet.data)]
-
-    (finding,) = explain_json(copy_capture(incident("new-address"), forge))["findings"]
-    assert "states 10.9.0.13" in finding["reason"]
-    assert ";id" not in str(finding)
-
-
 @pytest.mark.parametrize(
     ("name", "words"),
     [
