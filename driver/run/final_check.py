@@ -221,8 +221,12 @@ class FinalChecker:
         self._voters[node].serves = serves(self._cluster, node, self._timeout_s)
 
     def _write(self, first_writer: str | None) -> None:
-        """Write the probe through the next node, if possible one that serves."""
-        running = self._list_running()
+        """Write the probe through the next node, if possible one that serves.
+
+        Restarted nodes come first. One that came back unable to take writes may still apply those of its peers.
+        """
+        processes = self._cluster.node_processes
+        running = sorted(self._list_running(), key=lambda node: processes[node].restarts, reverse=True)
         writers = [node for node in running if self._voters[node].serves] or running
         if not writers:
             return

@@ -298,3 +298,22 @@ def test_the_death_of_the_monitor_ends_the_wait(simulation, cluster):
 
     with pytest.raises(RaftmonError, match="the monitor has died"):
         check(cluster)
+
+
+@pytest.mark.parametrize("node", NODES)
+def test_the_write_is_first_sent_through_a_restarted_node(simulation, cluster, node):
+    cluster.kill(node)
+    cluster.start(node)
+    refuse = Mock(side_effect=Definite("no space"))
+    connect = simulation.system.connect
+
+    def connect_to_full_node(host, timeout_s):
+        """Like etcd beyond its quota: once this node has refused a write, all do."""
+        client = connect(host, timeout_s)
+        if host.name == node or refuse.called:
+            client.write = refuse
+        return client
+
+    simulation.system.connect = connect_to_full_node
+
+    assert check(cluster).write_error == "no space"
