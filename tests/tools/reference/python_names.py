@@ -29,8 +29,11 @@ _MIN_DESCRIBED_FIELDS = 20
 """If a docstring lists this many fields, a second list of them is too far from their descriptions."""
 PUBLIC_MODULES = sorted(path.stem for path in (_ROOT / "raftmon").glob("[a-z]*.py"))
 SHARED_PAGE = "python-other.md"
-_NOT_EXPORTED = {"systems": {"AdapterHooks": "raftmon.adapters.hooks"}}
-"""By public module: classes that document a part of its interface, but that users never import."""
+_NOT_EXPORTED = {
+    "systems": {"AdapterHooks": "raftmon.adapters.hooks"},
+    "testing": {"FrozenRaft": "raftmon.driver.testing.frozen.fixture"},
+}
+"""By public module: classes that document a part of its interface, but that it does not import at its top."""
 
 
 class Definition(NamedTuple):
