@@ -69,6 +69,8 @@ from raftmon.setup.topology import Link
 from raftmon.setup.util.mechanisms import Peers, check_peers
 from raftmon.setup.util.waiting import NotInTime, eventually
 
+_FROZEN_TIMEOUT_S = 600.0  # a client's own clock keeps running while the nodes' clocks stand
+
 
 @dataclass(slots=True)
 class Activity:
@@ -272,6 +274,8 @@ class TestCluster:
 
     def _connect(self, node: str, timeout_s: float | None) -> Client:
         timeout_s = self._timeout_s if timeout_s is None else timeout_s
+        if self._frozen is not None:
+            timeout_s = _FROZEN_TIMEOUT_S
         topology = self.inner.topology
         client = open_client(self.inner.adapter, topology.host(node), timeout_s, topology)
         if (host := find_client_host()) is not None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import contextvars
 import functools
-import time
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -23,9 +22,9 @@ from raftmon.driver.testing.steering.pending import Pending
 T = TypeVar("T")
 
 MAX_DELIVERIES = 10_000
-_SLEEPS_S = 3.0  # a call may sleep between two of its requests
+_MAX_POLLS = 60  # a call may sleep between two of its requests
 _SHOWN_CHARACTERS = 32
-_POLL_S = 0.01
+_POLL_S = 0.05
 _REQUESTS = ("read", "write", "cas", "acquire", "release")
 
 
@@ -52,15 +51,16 @@ class BlockingCalls:
             return call()
 
         pending = self.begin(lambda: Pending(functools.partial(contextvars.copy_context().run, call)))
-        deadline = time.monotonic() + _SLEEPS_S
+        polls = 0
         while True:
             if delivers and self.deliver_all():
-                deadline = time.monotonic() + _SLEEPS_S
+                polls = 0
             if pending.ended_ns:
                 break
-            if time.monotonic() > deadline:
+            if polls == _MAX_POLLS:
                 advice = "the node may need a leader, a quorum or a tick" if delivers else "the node may need messages"
                 raise NotSetUp(f"{what} does not return while the cluster is frozen: {advice}")
+            polls += 1
             pending.succeeded(_POLL_S)
             self._cluster.observe()
 

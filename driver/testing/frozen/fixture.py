@@ -42,7 +42,6 @@ T = TypeVar("T")
 Method = TypeVar("Method", bound=Callable[..., Any])
 Selection = str | Message | Iterable[Message]
 
-_REQUEST_S = 600.0  # in real time, which does not stand
 _FIRST_KEY = 1001  # the start uses a varying number of keys
 _SHOWN_MESSAGES = 6
 
@@ -69,13 +68,18 @@ def _needs_time(name: str, instead: str) -> Any:
     return _ordinary_unless_frozen(refuse)
 
 
-@stays_on_router(but=("client", "begin", "begin_read", "begin_write", "propose", "write", "read"))
+@stays_on_router(but=("begin", "begin_read", "begin_write", "propose", "write", "read"))
 class FrozenRaft(TestRaft):
     """The fixture ``raft`` with ``cluster(frozen=True)``. No timer fires and no message arrives until the test says so.
 
     At the beginning n1 leads, all logs are equal, and nothing is in flight. Each step returns when the nodes have
     finished their reaction. ``which`` is a filter, a message or a list of messages, and by default selects all.
     Time runs again at the end of the test, or at ``require_progress``.
+
+    ``propose``, ``begin_write`` and ``begin`` deliver nothing. ``elect`` delivers only the votes. ``write``, ``read``,
+    ``settle``, the requests of clients and the changes of ``members`` deliver everything. ``expect`` and ``until``
+    deliver one message after the other until they are satisfied. A rule acts when a message is sent, and a message
+    whose fate it decides is never in flight. Rules and faults that need running time raise InputError.
     """
 
     def __init__(self, cluster: TestCluster, monitor: TestMonitor, test: pytest.Item) -> None:
@@ -95,6 +99,7 @@ class FrozenRaft(TestRaft):
     def prepare(self) -> None:
         """Freeze the cluster, and let its first node win an election, so that every timer is in a known state."""
         super().prepare()
+        self.until(self._has_finished_start, "the system's own first entries")
         self.cluster.spent = True  # the clocks stay behind
         try:
             self._cluster = FrozenCluster(self._inner, self.group)
@@ -104,10 +109,12 @@ class FrozenRaft(TestRaft):
         self._elections = Elections(self._cluster, self.traits, self.nodes, self.term)
         self._inner.frozen = self
         self.members = self.cluster.members = FrozenMembers(self.cluster, self._calls)
+        for (_host, node), client in self.cluster._clients.items():  # those of earlier fixtures
+            self.adopt_client(client, node)
+        self._cluster.observe()
         self.check_rules()
 
         self.monitor.switch_set_up(on=True)
-        self._cluster.observe()
         self._calls.deliver_all()
         first, *others = self._inner.alive()
         self._elections.elect(first, others)
@@ -390,10 +397,6 @@ class FrozenRaft(TestRaft):
     follower_serves = _needs_time("follower_serves", "call raft.propose or raft.begin_read, and raft.stabilize")
 
     # Clients.
-
-    def client(self, node: str, timeout_s: float | None = None) -> NodeClient:
-        """Return a new client that asks only this node. Its requests deliver all messages."""
-        return super().client(node, _REQUEST_S if self.is_frozen else timeout_s)
 
     def begin(self, call: Callable[[], Any]) -> Pending:
         """Begin a call, such as a membership change. Its messages stay in flight."""

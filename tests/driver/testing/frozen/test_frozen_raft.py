@@ -156,6 +156,7 @@ def test_rules_act_and_mistakes_get_a_sentence(raft, cluster, monitor, clients):
 def test_a_program_on_glibc_is_stopped_between_the_steps(raft, cluster):
     raft.write("n1", "x", 3)
     raft.stabilize()
+    time.sleep(0.5)  # for a message that was sent just before its node stopped
     began_ns = raft.now()
     time.sleep(1.2 * raft.traits.election_timeout_s[1])
     assert all(cluster.inner.stopped(node) for node in raft.nodes)
