@@ -8,13 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.durations import parse_duration
 from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.user_text import read_user_text
-
-with deferred_imports():
-    from raftmon.setup.util.toml_files import parse_toml
 
 _NUMBER = re.compile(r"(?P<number>\d+(?:\.\d+)?)\s*(?P<unit>[A-Za-z%]*)")
 _RATES_KBIT = {"kbit": 1.0, "Mbit": 1000.0, "Gbit": 1_000_000.0}
@@ -117,6 +113,8 @@ def parts_of(text: str, sign: str = ",") -> Iterator[str]:
 
 def toml_table(path: Path, option: str, what: str = "file") -> dict[str, Any]:
     """Return the content of a TOML file. Raises InputError that names the ``option`` which gave it."""
+    from raftmon.setup.util.toml_files import parse_toml
+
     try:
         text = read_user_text(path)
     except OSError as error:

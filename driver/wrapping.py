@@ -14,10 +14,6 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple, TextIO
 
 from raftmon.driver.escaping import neutral
-from raftmon.setup.util.deferred_imports import deferred_imports
-
-with deferred_imports():
-    from rich.cells import cell_len
 
 ERASE_ROW = "\r\x1b[K"
 has_progress_row = threading.Event()
@@ -95,6 +91,8 @@ def print_wrapped(text: str, *, indent: int | None = None, file: TextIO | None =
 
 def print_columns(rows: Sequence[Sequence[str]], alignments: str, *, margin: int = 0) -> None:
     """Print rows of cells as a table. ``alignments`` has ``<`` or ``>`` per column. A text in the last one wraps."""
+    from rich.cells import cell_len
+
     escaped_rows = [[neutral(cell) for cell in row] for row in rows]
     widths = [max(map(cell_len, column)) for column in zip(*escaped_rows, strict=True)]
     last_start = margin + sum(width + len(_GAP) for width in widths[:-1])
@@ -151,7 +149,12 @@ def wrap_line(line: str, columns: int | None, indent: int | None = None) -> list
     are separated by two or more spaces. A word is never split: one that is wider than the terminal, such as a long
     path, gets its own row, so that it can be copied. A command is broken with backslashes, so that it still runs.
     """
-    if columns is None or cell_len(line.expandtabs()) <= columns:
+    if columns is None:
+        return [line]
+
+    from rich.cells import cell_len
+
+    if cell_len(line.expandtabs()) <= columns:
         return [line]
     line = line.expandtabs()
     if indent is None:
@@ -176,6 +179,8 @@ def wrap_line(line: str, columns: int | None, indent: int | None = None) -> list
 
 def _infer_indent(line: str, columns: int) -> int:
     """Return where the last column in the left half of the terminal begins, or else a little more than the margin."""
+    from rich.cells import cell_len
+
     starts = [cell_len(line[: gap.end()]) for gap in _COLUMN_GAP.finditer(line, 0, columns)]
     margin = len(line) - len(line.lstrip(" "))
     return max((start for start in starts if start <= columns // 2), default=margin + _HANGING_INDENT)
@@ -193,6 +198,8 @@ def _split_pieces(line: str, columns: int) -> Iterator[_Piece]:
 
 
 def _split_prose(text: str, columns: int) -> Iterator[_Piece]:
+    from rich.cells import cell_len
+
     for spaces, phrase in _PHRASE.findall(text):
         if cell_len(phrase) <= columns // 2:
             yield _Piece(spaces, phrase)
@@ -202,6 +209,8 @@ def _split_prose(text: str, columns: int) -> Iterator[_Piece]:
 
 def _split_command(text: str, columns: int) -> Iterator[_Piece]:
     """Yield a command whole if it fits in a row, and else its arguments. One that is a long phrase is split, too."""
+    from rich.cells import cell_len
+
     command = text.lstrip(" ")
     if cell_len(command) <= columns:
         yield _Piece(text.removesuffix(command), command)

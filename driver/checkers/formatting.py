@@ -10,11 +10,6 @@ from typing import Any
 from raftmon.driver.histories.functions import SWAPPING
 from raftmon.driver.histories.history import is_pair
 from raftmon.driver.histories.operation import Operation, was_there
-from raftmon.setup.util.deferred_imports import deferred_imports
-
-with deferred_imports():
-    from raftmon.driver.histories.text_timeline import bars
-    from raftmon.setup.util.shell_commands import format_command
 
 STEP_LIMIT_NS = 1000
 """If an operation takes less than this, the times are numbers of steps, because no client is so fast."""
@@ -28,6 +23,8 @@ def value_text(value: Any, width: int = 40) -> str:
 
 def initial_option(value: Any) -> str:
     """Return the command-line option for a register's initial value, such as ``--initial 0`` (JSON)."""
+    from raftmon.setup.util.shell_commands import format_command
+
     # A text needs JSON's quotes only if it is empty, or would be parsed as another value, as "5" would.
     is_bare_text = isinstance(value, str) and value != "" and not _is_json(value)
     text = value if is_bare_text else json.dumps(value)
@@ -101,6 +98,8 @@ class Scale:
 
 def timeline(operations: Sequence[Operation], scale: Scale) -> str:
     """Return one line per operation, in order of call, with its text, its bar and its times."""
+    from raftmon.driver.histories.text_timeline import bars
+
     ordered = sorted(operations, key=lambda operation: operation.call_ns)
     names = [f"process {operation.process}" for operation in ordered]
     texts = [short(operation) for operation in ordered]

@@ -24,10 +24,6 @@ from raftmon.driver.checkers.zones.observations import CAS, DELETE, FUNCTIONS, R
 from raftmon.driver.histories.functions import AND_GET, READS
 from raftmon.driver.histories.history import NEVER, OUTCOME_FAIL, Columns, History, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
-from raftmon.setup.util.deferred_imports import deferred_imports
-
-with deferred_imports():
-    from raftmon.driver.checkers.wire.checker import written_value
 
 _USUAL_DEFAULTS = frozenset(map(freeze, (0, 0.0, False, "", "0", [], {})))
 _MOST_TRIED = 3
@@ -109,6 +105,8 @@ def _failed_write_times(columns: Columns) -> dict[tuple[int, Any], int]:
     first_call_ns: dict[tuple[int, Any], int] = {}
     for row in np.flatnonzero(columns.outcome == OUTCOME_FAIL).tolist():
         if is_write[columns.f[row]]:
+            from raftmon.driver.checkers.wire.checker import written_value
+
             value = freeze(written_value(columns.operation(row)))
             first_call_ns.setdefault((int(columns.key[row]), value), int(columns.call_ns[row]))
     return first_call_ns

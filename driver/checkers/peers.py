@@ -12,13 +12,7 @@ from pathlib import Path
 
 from raftmon.driver.quantities import enumerated
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.numeric_order import sort_numerically
-
-with deferred_imports():
-    from raftmon.monitor.packets.capture_reader import read_capture
-    from raftmon.monitor.packets.tcp_table import read_segment
-    from raftmon.monitor.raft.treatment import parse_treatment
 
 APART_ADVICE = (
     "make sure that each node knows the others' names and addresses (raftmon run --shell, then the nodes' logs); if "
@@ -71,6 +65,10 @@ def connected_groups(nodes: Sequence[str], links: Iterable[str]) -> list[list[st
 
 def _links_with_data(capture: Path) -> Iterator[str]:
     """Yield the link of each packet that carries data, or that a rule stopped."""
+    from raftmon.monitor.packets.capture_reader import read_capture
+    from raftmon.monitor.packets.tcp_table import read_segment
+    from raftmon.monitor.raft.treatment import parse_treatment
+
     with contextlib.suppress(RaftmonError):  # a truncated capture is used as far as it goes
         for packet in islice(read_capture(capture), _MOST_PACKETS):
             segment = read_segment(packet.data)

@@ -39,10 +39,6 @@ from raftmon.driver.checkers.runner import Limited
 from raftmon.driver.histories.functions import TAKING
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import LAST_READS
-from raftmon.setup.util.deferred_imports import deferred_imports
-
-with deferred_imports():
-    from raftmon.driver.checkers.interpretations import other_interpretations
 
 _LEAST_TRIAL_S = 2.0
 _SIMPLE_CHECKERS = frozenset(("fifo-queue", "unordered-queue", "lock", "set-full"))
@@ -152,6 +148,8 @@ class Understanding:
 
     def _qualify_invalid(self, result: Result, history: History, check: Callable[[History], Result]) -> None:
         """Retract an invalid verdict that depends on how the history is read, or add under which condition it holds."""
+        from raftmon.driver.checkers.interpretations import other_interpretations
+
         # Unknown fields may matter in other people's files. Those of a run's history have known meanings.
         is_simple_object = self.kind.beginnings is not None or self.name in _SIMPLE_CHECKERS
         try_fields = history.meta.folder is None and not history.meta.is_recorded and is_simple_object

@@ -22,10 +22,11 @@ from raftmon.driver.checkers.zones.observations import CAS, FUNCTIONS, READ, WRI
 from raftmon.driver.histories.functions import AND_GET, READS, SWAPPING
 from raftmon.driver.histories.history import History, freeze, is_number, is_pair
 from raftmon.driver.histories.operation import Operation
-from raftmon.setup.util.deferred_imports import deferred_imports
 
-with deferred_imports():
-    from raftmon.driver.checkers.stores_agree import is_store
+
+def is_store(value: Any) -> bool:
+    """Whether a value is the revision and the hash of a node's store."""
+    return isinstance(value, Mapping) and isinstance(value.get("revision"), int) and value.get("hash") is not None
 
 
 def _pair_of(value: Any) -> list[Any] | None:

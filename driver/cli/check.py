@@ -46,24 +46,9 @@ from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.notices import notify_once
 from raftmon.setup.util.private_files import creating_private_files
 from raftmon.setup.util.user_text import read_user_text
-
-with deferred_imports():
-    from raftmon.driver.analysis.captures.verdict import check_captures
-    from raftmon.driver.analysis.report.linearization import write_page
-    from raftmon.driver.analysis.results.conclusions import list_conclusions
-    from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
-    from raftmon.driver.analysis.results.verdict_lines import format_conclusions
-    from raftmon.driver.analysis.verdict.checks import list_checks
-    from raftmon.driver.analysis.verdict.judge import judge
-    from raftmon.driver.run.finish import conclude_later
-    from raftmon.driver.storage.node_data import tidy
-    from raftmon.driver.storage.private_data import has_private_history, is_private
-    from raftmon.driver.storage.system_title import format_system_title
-    from raftmon.setup.util.shell_commands import format_command
 
 _SHOWN_PROBLEMS = 20
 
@@ -180,6 +165,8 @@ def main(arguments: argparse.Namespace) -> int:
 
 def _report_unstarted_run(recording: Recording, problems: list[Result], arguments: argparse.Namespace) -> int:
     """Print why a run ended before its clients began, and return the exit status of an unknown verdict."""
+    from raftmon.driver.analysis.results.verdict_lines import format_conclusions
+
     path = recording.folder.path
     if arguments.json:
         return _report(Recording(), problems, 0.0, arguments, str(path))
@@ -191,6 +178,10 @@ def _report_unstarted_run(recording: Recording, problems: list[Result], argument
 
 def _check_attached(recording: Recording, arguments: argparse.Namespace) -> int:
     """Check the folder of an attached monitor, which has messages and no history."""
+    from raftmon.driver.analysis.results.conclusions import list_conclusions
+    from raftmon.driver.analysis.results.verdict_lines import format_conclusions
+    from raftmon.driver.analysis.verdict.judge import judge
+
     path = recording.folder.path
     if arguments.checker or arguments.html is not None:
         raise InputError(f"{path} has Raft messages and no history of clients: leave out --checker, --model and --html")
@@ -212,6 +203,8 @@ def _check_attached(recording: Recording, arguments: argparse.Namespace) -> int:
 def _free_space(folder: RunFolder) -> None:
     """Free the space that the nodes of a killed run have preallocated. All files read as before."""
     if folder.is_run and not (folder.is_held or folder.is_live or (folder.path / "nodes").is_symlink()):
+        from raftmon.driver.storage.node_data import tidy
+
         tidy(folder, valid=False, keep=True)
 
 
@@ -219,6 +212,9 @@ def _finish_judging(folder: RunFolder, arguments: argparse.Namespace) -> None:
     """Give a run its verdict and its report, if it ended before it had them."""
     if not folder.awaits_verdict or folder.is_held or folder.outward_link is not None:
         return
+
+    from raftmon.driver.run.finish import conclude_later
+
     try:
         with progress("finishing the run's judging"):
             conclude_later(folder, trusted=arguments.trust)
@@ -246,6 +242,8 @@ def _read_history(path: Path, arguments: argparse.Namespace) -> History:
 
 def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: str) -> int:
     """Check the clients' operations in packet captures, print the verdict, and return the exit status."""
+    from raftmon.driver.analysis.captures.verdict import check_captures
+
     if arguments.read is not None:
         raise InputError(f"--read names the fields of a history, and {name} is a capture: leave it out")
     for path in paths:
@@ -280,17 +278,23 @@ def _check_file(path: Path, arguments: argparse.Namespace, name: str | None = No
     name = str(path) if name is None else name
     if is_capture(path):
         return _check_captures([path], arguments, name)
+
     recording = Recording.of_history(_read_history(path, arguments))
     start = time.perf_counter()
     results = _check_history(recording, arguments)
-    hides_values = arguments.html is not None and has_private_history(
-        Recording.open(path if path.is_dir() else path.parent)
-    )
+    hides_values = False
+    if arguments.html is not None:
+        from raftmon.driver.storage.private_data import has_private_history
+
+        hides_values = has_private_history(Recording.open(path if path.is_dir() else path.parent))
     return _report(recording, results, time.perf_counter() - start, arguments, name, hides_values=hides_values)
 
 
 def _leave_out_quotes(recording: Recording, results: list[Result]) -> list[Result]:
     """Keep only the verdicts of a private run's other checks, which may quote a program, a log or an exception."""
+    from raftmon.driver.analysis.verdict.checks import list_checks
+    from raftmon.driver.storage.private_data import is_private
+
     if not is_private(recording):
         return results
     others = {check.name for check in list_checks([])}
@@ -310,6 +314,8 @@ def _report(
     """Print the results, write the page of ``--html``, and return the exit status."""
     history = recording.history
     if arguments.html is not None:
+        from raftmon.driver.analysis.report.linearization import write_page
+
         refuse_source(arguments.html, history.meta.source)
         shown = results if arguments.private_data else _leave_out_quotes(recording, results)
         with creating_private_files(arguments.private_data):
@@ -411,10 +417,14 @@ def _print_history_summary(name: str, recording: Recording) -> None:
     history = recording.history
     processes = len(set(history.columns.process.tolist()))
     print(f"{name}: {len(history):,} operations of {processes:,} processes, read as {history.meta.format}")
-    if recording.has_folder and (system := format_system_title(recording.config)):
-        print(f"system: {system}")
-    for sentence in describe_interventions(recording.counters) if recording.has_folder else ():
-        print(sentence)
+    if recording.has_folder:
+        from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
+        from raftmon.driver.storage.system_title import format_system_title
+
+        if system := format_system_title(recording.config):
+            print(f"system: {system}")
+        for sentence in describe_interventions(recording.counters):
+            print(sentence)
     if history.meta.read_as:
         print(f"read as: {history.meta.read_as}")
 
@@ -439,6 +449,8 @@ def _print(name: str, recording: Recording, results: Sequence[Result], seconds: 
     _print_history_summary(name, recording)
 
     if (recording.folder.path / CONFIG).exists() and not names_checkers:
+        from raftmon.driver.analysis.results.verdict_lines import format_conclusions
+
         conclusions = conclude_again(recording, results)
         print("\n".join(format_conclusions(conclusions)))
         for result in results:
@@ -453,8 +465,11 @@ def _print(name: str, recording: Recording, results: Sequence[Result], seconds: 
     verdict = combine(results)
     print(f"verdict: {verdict.value} ({seconds:.2f} s)")
     kinds = [kind for result in results if result.valid is Valid.UNKNOWN for kind in result.advice]
-    if verdict is Valid.UNKNOWN and (advice := what_to_do(kinds, format_command(name))):
-        print(f"what to do: {advice}")
+    if verdict is Valid.UNKNOWN:
+        from raftmon.setup.util.shell_commands import format_command
+
+        if advice := what_to_do(kinds, format_command(name)):
+            print(f"what to do: {advice}")
 
 
 def _find_ignored_on_history(arguments: argparse.Namespace, checkers: Sequence[Checker]) -> dict[str, str]:

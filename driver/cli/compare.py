@@ -20,6 +20,7 @@ import os
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.quantities import parts_of
@@ -29,33 +30,14 @@ from raftmon.driver.storage.run_folder import PLOTS, check_store
 from raftmon.driver.wrapping import print_wrapped
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import write_whole
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.user_text import read_user_text
 
-with deferred_imports():
+if TYPE_CHECKING:
     from rich.table import Table
 
-    from raftmon.adapters.registry import system_kind
-    from raftmon.driver.cli.console import machine, print_json, say, show
-    from raftmon.driver.cli.ignored_options import describe_ignored_in_matrix, warn_of_ignored
-    from raftmon.driver.cli.run_options import check_cells, make_run_parser
-    from raftmon.driver.histories.outages import qualify
-    from raftmon.driver.run.faults.schedule import join_faults
-    from raftmon.driver.scenarios.experiments import published, reckon
-    from raftmon.driver.scenarios.experiments.campaign import CampaignConfig, run_campaign
-    from raftmon.driver.scenarios.experiments.outage_figure import draw_outages
-    from raftmon.driver.scenarios.experiments.settings import describe_shared_settings, find_why_no_failovers
-    from raftmon.driver.scenarios.experiments.side_by_side import (
-        ComparedRun,
-        Comparison,
-        draw_comparison,
-        observe_systems,
-    )
-    from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, list_axes, markdown, spread
-    from raftmon.driver.trials.matrix import Matrix, asked_system
-    from raftmon.driver.trials.tables import csv_text, exit_status
-    from raftmon.driver.trials.trial_pool import TrialPool
+    from raftmon.driver.scenarios.experiments import published
+    from raftmon.driver.scenarios.experiments.side_by_side import ComparedRun, Comparison
 
 DEFAULT_SYSTEMS = "etcd@3.4.23,etcd@3.5.30,nats@2.9.10,pysyncobj@0.3.17,zookeeper,ovsdb,dqlite,hashicorp-raft"
 _LEGEND = (
@@ -72,6 +54,13 @@ def compare_scenarios(arguments: argparse.Namespace) -> int:
     With ``--resume``, or the ``--csv`` of an earlier call, its rows count, and only what is missing of ``--repeat``
     rounds is played.
     """
+    from raftmon.driver.cli.console import machine, print_json, say, show
+    from raftmon.driver.scenarios.experiments import published
+    from raftmon.driver.scenarios.experiments.campaign import CampaignConfig, run_campaign
+    from raftmon.driver.scenarios.experiments.outage_figure import draw_outages
+    from raftmon.driver.scenarios.experiments.tables import markdown
+    from raftmon.driver.trials.tables import exit_status
+
     names = _split_names(arguments.scenarios)
     scenarios = list(published.EXPERIMENTS) if names == ["all"] else list(map(published.experiment, names))
     systems = list(map(published.contender, _split_names(arguments.systems)))
@@ -123,6 +112,8 @@ def _split_names(text: str) -> list[str]:
 
 def _write_page(arguments: argparse.Namespace, tables: str) -> None:
     """Replace the marked part of the page. Without ``tables``, only check that this is possible."""
+    from raftmon.driver.scenarios.experiments.tables import in_page
+
     path = arguments.markdown
     try:
         text = in_page(read_user_text(path), tables)
@@ -134,6 +125,8 @@ def _write_page(arguments: argparse.Namespace, tables: str) -> None:
 
 def _make_experiment_table(results: Sequence[published.ExperimentResult]) -> Table:
     """Return a table of outages and terms, with a row per experiment and system."""
+    from raftmon.driver.scenarios.experiments.tables import by_cell, cell, list_axes
+
     columns = {
         "whole_outage_ms": "longest\noutage (s)",
         "outage_ms": "gap while\ncut (s)",
@@ -161,6 +154,8 @@ def _label_system(system: str, verdicts: Sequence[str]) -> str:
 
 
 def _make_table(columns: Sequence[str]) -> Table:
+    from rich.table import Table
+
     table = Table(title_justify="left", caption_justify="left", box=None, pad_edge=False, header_style="dim")
     table.add_column("", overflow="fold")
     for name in columns:
@@ -201,6 +196,8 @@ def parser(options: CommandParser) -> None:
 
 def main(arguments: argparse.Namespace) -> int:
     """List the published experiments, run some of them, or compare systems under the user's options."""
+    from raftmon.driver.cli.ignored_options import warn_of_ignored
+
     warn_of_ignored("compare", arguments, _find_inapplicable(arguments))
     if arguments.list:
         _print_experiments()
@@ -235,6 +232,11 @@ def _check_output(option: str, path: Path | None, store: Path) -> None:
 
 
 def _print_experiments() -> None:
+    from rich.table import Table
+
+    from raftmon.driver.cli.console import show
+    from raftmon.driver.scenarios.experiments import published
+
     table = Table(box=None, pad_edge=False, header_style="dim")
     for name in ("scenario", "nodes", "what is cut", "published in"):
         table.add_column(name, overflow="fold", no_wrap=name == "scenario")
@@ -245,6 +247,13 @@ def _print_experiments() -> None:
 
 def _plan_comparison(arguments: argparse.Namespace) -> Comparison:
     """Return reckon's experiments and settings, as far as the user has not replaced them. Raises InputError."""
+    from raftmon.adapters.registry import system_kind
+    from raftmon.driver.cli.run_options import make_run_parser
+    from raftmon.driver.run.faults.schedule import join_faults
+    from raftmon.driver.scenarios.experiments import reckon
+    from raftmon.driver.scenarios.experiments.side_by_side import Comparison
+    from raftmon.driver.trials.matrix import Matrix, asked_system
+
     systems = _split_names(arguments.systems or "etcd-no-pre-vote,etcd-pre-vote")
     if arguments.options and not arguments.options[0].startswith("-"):
         raise InputError(
@@ -277,6 +286,14 @@ def _plan_comparison(arguments: argparse.Namespace) -> Comparison:
 
 def _compare_systems(arguments: argparse.Namespace) -> int:
     """Make the same runs on each system, show the measurements, and return the exit status of the worst verdict."""
+    from raftmon.driver.cli.console import print_json, say
+    from raftmon.driver.cli.ignored_options import describe_ignored_in_matrix
+    from raftmon.driver.cli.run_options import check_cells, make_run_parser
+    from raftmon.driver.scenarios.experiments.settings import describe_shared_settings, find_why_no_failovers
+    from raftmon.driver.scenarios.experiments.side_by_side import draw_comparison, observe_systems
+    from raftmon.driver.trials.tables import csv_text, exit_status
+    from raftmon.driver.trials.trial_pool import TrialPool
+
     comparison = _plan_comparison(arguments)
     matrix = comparison.matrix
     if arguments.csv is not None:
@@ -315,6 +332,9 @@ def _compare_systems(arguments: argparse.Namespace) -> int:
 
 def _print_comparison(runs: Sequence[ComparedRun], measure: Measure) -> None:
     """Print for each experiment a table with a row per system, and what the runs show."""
+    from raftmon.driver.cli.console import show
+    from raftmon.driver.scenarios.experiments import reckon
+
     experiments = group_pairs((run.experiment, run) for run in runs)
     columns = ["kept its\nleader", "failover (ms)", "outage (ms)", "new\nterms"]
     if measure is OUTAGE:
@@ -346,6 +366,9 @@ def _make_sample(runs: Sequence[ComparedRun], measure: Measure) -> Sample:
 
 def _format_runs(system: str, runs: Sequence[ComparedRun], measure: Measure) -> Iterator[str]:
     """Yield the cells of a system's row."""
+    from raftmon.driver.histories.outages import qualify
+    from raftmon.driver.scenarios.experiments.tables import spread
+
     yield _label_system(system, [run.row.verdict for run in runs])
 
     kept = [run.kept_leader for run in runs if run.kept_leader is not None]

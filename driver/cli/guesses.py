@@ -9,12 +9,8 @@ import re
 from collections.abc import Collection, Sequence
 
 from raftmon.setup.errors import suggestion
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.secret_variables import PASSWORD_VARIABLE
-
-with deferred_imports():
-    from raftmon.setup.util.shell_commands import format_command
 
 _RULES_FILE = re.compile(r"\.py( ?@[\w.]*)?$", re.IGNORECASE)  # with or without a window
 
@@ -115,6 +111,8 @@ def hint_for_unrecognized(command: str, words: Sequence[str], known: Collection[
 
 def hint_for_choice(command: str, value: object) -> str:
     """Return a hint for a value that is not among an argument's choices, or an empty text."""
+    from raftmon.setup.util.shell_commands import format_command
+
     is_test_file = command == "test" and (str(value).partition("::")[0].endswith(".py") or os.path.isdir(str(value)))
     return f"run your own tests with `{format_command('pytest', value)}`" if is_test_file else ""
 

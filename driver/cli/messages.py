@@ -24,7 +24,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import orjson
 
@@ -55,18 +55,9 @@ from raftmon.driver.wrapping import print_wrapped, terminal_columns
 from raftmon.monitor.raft.database.where import FIELDS, parse_where
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
-from raftmon.setup.util.deferred_imports import deferred_imports
 
-with deferred_imports():
-    from raftmon.driver.analysis.account.reading import recall_raft
-    from raftmon.driver.analysis.account.statistics import add_account
-    from raftmon.driver.analysis.logs.grid import LogGrid, describe_grid, format_grid
-    from raftmon.driver.analysis.logs.reading import read_logs
-    from raftmon.driver.analysis.sequences.mermaid import format_diagram
-    from raftmon.driver.analysis.sequences.node_notes import NodeNote, list_halt_notes, list_leader_notes
-    from raftmon.driver.analysis.sequences.transcript import TranscriptOptions, format_transcript
-    from raftmon.driver.cli.console import print_json
-    from raftmon.driver.cli.message_statistics import print_statistics
+if TYPE_CHECKING:
+    from raftmon.driver.analysis.sequences.node_notes import NodeNote
 
 _PIPED_WIDTH = 80
 _DIAGRAM_MESSAGES = 200  # more are not readable, and come near the size of text that Mermaid accepts
@@ -95,6 +86,10 @@ def _print_csv(messages: Iterable[dict[str, Any]], _recording: Recording, _argum
 
 
 def _print_mermaid(messages: Iterable[dict[str, Any]], recording: Recording, arguments: argparse.Namespace) -> None:
+    from raftmon.driver.analysis.account.reading import recall_raft
+    from raftmon.driver.analysis.sequences.mermaid import format_diagram
+    from raftmon.driver.analysis.sequences.node_notes import list_halt_notes, list_leader_notes
+
     remaining = iter(messages)
     shown = list(islice(remaining, _DIAGRAM_MESSAGES if arguments.limit is None else None))
     groups = {message["group"] for message in shown if message["id"] > 0}
@@ -106,6 +101,9 @@ def _print_mermaid(messages: Iterable[dict[str, Any]], recording: Recording, arg
 
 
 def _print_transcript(messages: Iterable[dict[str, Any]], recording: Recording, arguments: argparse.Namespace) -> None:
+    from raftmon.driver.analysis.sequences.node_notes import list_halt_notes
+    from raftmon.driver.analysis.sequences.transcript import TranscriptOptions, format_transcript
+
     shown = list(messages)
     notes = _select_notes(list_halt_notes(recording.log), recording, arguments)
     if shown and len(shown) == arguments.limit:
@@ -271,6 +269,9 @@ def _check_log_options(arguments: argparse.Namespace, filters: Sequence[str]) ->
 
 
 def _print_logs(recording: Recording, arguments: argparse.Namespace) -> None:
+    from raftmon.driver.analysis.logs.grid import LogGrid, describe_grid, format_grid
+    from raftmon.driver.analysis.logs.reading import read_logs
+
     group = None
     if arguments.where is not None:
         first = next(list_messages(recording, MessageQuery(where=arguments.where), _print_note).messages, None)
@@ -283,6 +284,8 @@ def _print_logs(recording: Recording, arguments: argparse.Namespace) -> None:
     if nodes := read_selected_nodes(arguments, recording):
         grid = LogGrid(log for log in grid.values() if log.node in nodes)
     if arguments.format == "json":
+        from raftmon.driver.cli.console import print_json
+
         print_json(describe_grid(grid))
     elif grid:
         print(format_grid(grid, terminal_columns() or _PIPED_WIDTH))
@@ -291,12 +294,18 @@ def _print_logs(recording: Recording, arguments: argparse.Namespace) -> None:
 
 
 def _print_statistics(recording: Recording, arguments: argparse.Namespace) -> None:
+    from raftmon.driver.analysis.account.statistics import add_account
+
     query = _restrict_to_nodes(_make_query(arguments), read_selected_nodes(arguments, recording))
     results, extent = compute_statistics(recording, query, _print_note)
     add_account(results, recording, extent)
     if arguments.format == "json":
+        from raftmon.driver.cli.console import print_json
+
         print_json(results)
     else:
+        from raftmon.driver.cli.message_statistics import print_statistics
+
         print_statistics(results, verbose=arguments.verbose)
 
 

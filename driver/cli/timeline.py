@@ -30,11 +30,6 @@ from raftmon.driver.cli.timeline_rows import TimelineView, print_rows
 from raftmon.driver.histories.outages import OUTAGE_MS
 from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.deferred_imports import deferred_imports
-
-with deferred_imports():
-    from raftmon.driver.analysis.messages.operations.calls import read_calls
-    from raftmon.driver.cli.timeline_logs import list_log_rows
 
 
 @command(__doc__)
@@ -69,6 +64,8 @@ def main(arguments: argparse.Namespace) -> int:
 
         rows = list(view.select(events, list_nodes(recording) if nodes else ()))
         if arguments.logs:
+            from raftmon.driver.cli.timeline_logs import list_log_rows
+
             rows += list_log_rows(recording, view, _warn)
         if arguments.ops:
             rows += _list_operations(recording, view)
@@ -91,6 +88,8 @@ def _read_bound(arguments: argparse.Namespace, name: str, zero_ns: int) -> int |
 
 def _list_operations(recording: Recording, view: TimelineView) -> Iterator[TimelineRow]:
     """Yield a row at the call of each operation."""
+    from raftmon.driver.analysis.messages.operations.calls import read_calls
+
     if not recording.folder.history.exists():
         raise InputError("--ops needs a run with a history: name a run's folder")
     for call in read_calls(recording):

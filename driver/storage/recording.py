@@ -40,27 +40,14 @@ from raftmon.driver.storage.run_folder import CONFIG, FACTS, FACTS_FORMAT, RESUL
 from raftmon.monitor.config import MonitorConfig, names_by_address
 from raftmon.monitor.stored_counters import COUNTERS_FILE, Counters, parse_counters
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.events import convert_event
 from raftmon.setup.util.format_versions import RUN_FORMAT, check_format
 from raftmon.setup.util.records import convert_intact_parts, read_intact_lines, warn_of_damage
 from raftmon.setup.util.run_log import RunLog
 
-with deferred_imports():
-    from raftmon.driver.histories.readers.recorded import read_recorded
-    from raftmon.driver.storage.derived import DerivedResults
-    from raftmon.driver.storage.faults import group_acts, list_acts, list_logged_faults
-    from raftmon.driver.storage.monitor_config import read_monitor_config
-    from raftmon.driver.storage.older_runs.alterations import guess_altering_rules
-    from raftmon.driver.storage.older_runs.counters import upgrade_counters
-    from raftmon.driver.storage.older_runs.events import add_clock_shifts, guess_callers, upgrade_event
-    from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults
-    from raftmon.driver.storage.older_runs.messages import upgrade_messages
-    from raftmon.monitor.packets.capture_reader import is_capture
-    from raftmon.monitor.raft.database.reading import open_empty, open_store
-
 if TYPE_CHECKING:
     from raftmon.driver.histories.history import History
+    from raftmon.driver.storage.derived import DerivedResults
 
 _FIRST_FORMAT_OF_CONFIG = 3  # whose config.json has today's fields
 
@@ -117,6 +104,8 @@ class Recording:
     @cached_property
     def derived(self) -> DerivedResults:
         """The results that are slow to compute. Without ``derived.json``, they last as long as this recording."""
+        from raftmon.driver.storage.derived import DerivedResults
+
         return DerivedResults(self.folder.path)
 
     @cached_property
@@ -203,11 +192,16 @@ class Recording:
             return Counters()
         except (OSError, ValueError, msgspec.DecodeError) as error:
             return Counters(damage=str(error))
+
+        from raftmon.driver.storage.older_runs.counters import upgrade_counters
+
         return parse_counters(upgrade_counters(content))
 
     @cached_property
     def log(self) -> RunLog:
         """What the driver did to the nodes, and what they reported."""
+        from raftmon.driver.storage.older_runs.events import add_clock_shifts, guess_callers, upgrade_event
+
         events = read_intact_lines(self.folder.events, lambda line: convert_event(upgrade_event(line)))
         return guess_callers(add_clock_shifts(RunLog(events)))
 
@@ -231,6 +225,9 @@ class Recording:
         self.check_history_was_shared()
         if not self.has_folder or (self.is_attached and not self.folder.history.exists()):
             return History(())
+
+        from raftmon.driver.histories.readers.recorded import read_recorded
+
         return read_recorded(self.folder.path)
 
     def check_history_was_shared(self) -> None:
@@ -249,6 +246,8 @@ class Recording:
     @cached_property
     def monitor_config(self) -> MonitorConfig:
         """Whom the monitor watched, and how it decoded their messages."""
+        from raftmon.driver.storage.monitor_config import read_monitor_config
+
         return read_monitor_config(self.folder.path)
 
     @cached_property
@@ -266,6 +265,9 @@ class Recording:
         """The file of the packets, or None if there is none that can be read."""
         if not self.has_own_messages:
             return self._capture
+
+        from raftmon.monitor.packets.capture_reader import is_capture
+
         return self.folder.packets if is_capture(self.folder.packets) else None
 
     @cached_property
@@ -282,12 +284,18 @@ class Recording:
 
     def open_messages(self) -> sqlite3.Connection:
         """Return a further connection like ``messages``, for a reader that adds temporary tables or views to it."""
+        from raftmon.monitor.raft.database.reading import open_empty, open_store
+
         if self.has_own_messages and not self.database.exists():
             return open_empty(self.wall_offset_ns)
         connection = open_store(self.database, self.wall_offset_ns)
         if connection.schema_version < 4:
+            from raftmon.driver.storage.older_runs.alterations import guess_altering_rules
+
             guess_altering_rules(connection, self.counters)
         if connection.schema_version < 3:
+            from raftmon.driver.storage.older_runs.messages import upgrade_messages
+
             upgrade_messages(connection, self.capture)
         return connection
 
@@ -326,6 +334,9 @@ class Recording:
 def list_faults(records: Sequence[FaultRecord], log: RunLog, counters: Counters) -> list[FaultRecord]:
     """Return ``Recording.faults`` from parts that may not be stored yet, such as the counters of a live monitor."""
     # A list of messages or of runs needs no faults, and starts faster without these modules.
+    from raftmon.driver.storage.faults import group_acts, list_acts, list_logged_faults
+    from raftmon.driver.storage.older_runs.faults import guess_owners, number_faults
+
     logged = list(list_logged_faults(log))
     records = number_faults(records, logged)
     known_ids = {record.id for record in records}

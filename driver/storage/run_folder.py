@@ -27,14 +27,10 @@ import orjson
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.setup.errors import NO_ROOM, InputError, is_full
 from raftmon.setup.process.sandbox import enter, inside, is_private, own_to_caller
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.format_versions import is_run_config, run_config
 from raftmon.setup.util.json_lines import json_lines as json_lines
 from raftmon.setup.util.json_lines import json_objects as json_objects
 from raftmon.setup.util.records import read_whole_record
-
-with deferred_imports():
-    import psutil
 
 CONFIG = "config.json"
 RESULTS = "results.json"
@@ -88,6 +84,8 @@ def json_object(path: Path) -> dict[str, Any]:
 def enter_sandbox() -> None:
     """Enter a sandbox, with this process's pid in the environment, so that ``RunFolder.announce`` can write it."""
     if not inside():
+        import psutil
+
         os.environ[_OUTER_PID] = f"{os.getpid()} {psutil.Process().create_time()}"
         enter()
 
@@ -206,8 +204,13 @@ class RunFolder:
     def is_live(self) -> bool:
         """Whether the run is in progress: the process that it recorded is still running."""
         live = read_whole_record(self.path / LIVE, _OuterProcess)
+        if live is None:
+            return False
+
+        import psutil
+
         try:
-            return live is not None and abs(psutil.Process(live.outer_pid).create_time() - live.started) < 1.0
+            return abs(psutil.Process(live.outer_pid).create_time() - live.started) < 1.0
         except (ValueError, psutil.Error):
             return False
 

@@ -43,20 +43,7 @@ from raftmon.driver.testing.session_rules import SESSION_RULES, SessionRules
 from raftmon.driver.testing.unentered import UNENTERED
 from raftmon.setup.errors import EXIT_INTERNAL, NEEDS_LINUX, InputError
 from raftmon.setup.process import sandbox
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.syscalls import is_linux
-
-with deferred_imports():
-    from raftmon.driver.testing.anomalies import recognize_stall
-    from raftmon.driver.testing.callers import is_own_file
-    from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
-    from raftmon.driver.testing.cluster_slot import ClusterSlot
-    from raftmon.driver.testing.features import report_parting_crashes
-    from raftmon.driver.testing.frozen.fixture import FrozenRaft
-    from raftmon.driver.testing.monitor_fixture import TestMonitor
-    from raftmon.driver.testing.steering.fixture import TestRaft
-    from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
-    from raftmon.setup.disks.disk import why_not
 
 __all__ = ["clients", "cluster", "history", "monitor", "raft"]
 
@@ -162,6 +149,8 @@ def _recognizing_stalls(item: pytest.Item) -> Iterator[None]:
         yield
     except Stuck as stuck:
         if _CLUSTER in item.stash:
+            from raftmon.driver.testing.anomalies import recognize_stall
+
             recognize_stall(item.stash[_CLUSTER], stuck)
         raise
 
@@ -184,13 +173,20 @@ def _conclude(item: pytest.Item) -> None:
     Raises NoFuse if the test has passed without the power cut that it wanted.
     """
     raft: Any = getattr(item, "funcargs", {}).get("_steering")
-    needs_heal = raft is not None and raft.cluster.is_judged and not raft.has_recovered
-    # A shipped test that damages or removes a node declares it in ``may_exit``.
-    if needs_heal and (is_own_file(str(item.path)) or is_cluster_intact(raft.cluster)):
-        raft.heal_at_end()
+    if raft is not None and raft.cluster.is_judged and not raft.has_recovered:
+        from raftmon.driver.testing.callers import is_own_file
+        from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
+
+        # A shipped test that damages or removes a node declares it in ``may_exit``.
+        if is_own_file(str(item.path)) or is_cluster_intact(raft.cluster):
+            raft.heal_at_end()
     if _CLUSTER in item.stash:
+        from raftmon.driver.testing.features import report_parting_crashes
+
         report_parting_crashes(item.stash[_CLUSTER])
     if raft is not None and raft.has_only_killed and _wants_disks(item):
+        from raftmon.setup.disks.disk import why_not
+
         raise NoFuse("a kill stood in for the power cut, and cannot show a missing fsync", str(why_not()))
 
 
@@ -237,6 +233,8 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest) -> Iterator[Any]:
     """Yield a new cluster behind the monitor, or the module's (raftmon.driver.testing.cluster_fixture.TestCluster)."""
+    from raftmon.driver.testing.cluster_slot import ClusterSlot
+
     test = request.node
     if reason := test.stash.get(NO_SERVER, ""):
         raise InputError(reason)
@@ -250,6 +248,8 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Any]:
 
 @pytest.fixture(scope="module")
 def _raftmon_shared_slot(request: pytest.FixtureRequest) -> Iterator[Any]:
+    from raftmon.driver.testing.cluster_slot import ClusterSlot
+
     slot = ClusterSlot(request.node)
     yield slot
     slot.close()
@@ -264,6 +264,8 @@ def _shared_cluster(_raftmon_shared_slot: Any, request: pytest.FixtureRequest) -
 @pytest.fixture
 def monitor(cluster: Any) -> Iterator[Any]:
     """Yield the monitor between the nodes (raftmon.driver.testing.monitor_fixture.TestMonitor)."""
+    from raftmon.driver.testing.monitor_fixture import TestMonitor
+
     with TestMonitor(cluster) as connection:
         yield connection
 
@@ -271,12 +273,16 @@ def monitor(cluster: Any) -> Iterator[Any]:
 @pytest.fixture
 def clients(cluster: Any) -> Any:
     """Return the client hosts (raftmon.driver.testing.clients_fixture.TestClients)."""
+    from raftmon.driver.testing.clients_fixture import TestClients
+
     return TestClients(cluster)
 
 
 @pytest.fixture
 def history(cluster: Any) -> Any:
     """Return the clients' history (raftmon.driver.testing.clients_fixture.TestHistory)."""
+    from raftmon.driver.testing.clients_fixture import TestHistory
+
     return TestHistory(cluster)
 
 
@@ -291,6 +297,9 @@ def raft(_steering: Any) -> Iterator[Any]:
 @pytest.fixture
 def _steering(request: pytest.FixtureRequest, cluster: Any, monitor: Any) -> Iterator[Any]:
     """Marks a test's cluster as steered. The name ``raft`` cannot, because a user's own fixture may have it."""
+    from raftmon.driver.testing.frozen.fixture import FrozenRaft
+    from raftmon.driver.testing.steering.fixture import TestRaft
+
     is_frozen = options.read_markers(request.node).get("frozen")
     steering = FrozenRaft(cluster, monitor, request.node) if is_frozen else TestRaft(cluster, monitor)
     with contextlib.closing(steering):

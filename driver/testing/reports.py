@@ -29,15 +29,7 @@ from raftmon.driver.testing.outcomes import (
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.driver.testing.session_rules import take_rule_outcomes
 from raftmon.setup.errors import FileMistake, InputError, NotFormed, RaftmonError
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.shell_commands import shorten_path
-
-with deferred_imports():
-    from raftmon.driver.storage.crashes import list_crashes
-    from raftmon.driver.storage.recording import Recording
-    from raftmon.driver.storage.repetition import read_repetition
-    from raftmon.driver.storage.run_folder import RunFolder
-    from raftmon.driver.testing.starvation import excuse_timeout
 
 _SECTION = "raftmon"
 RUN_FOLDER = pytest.StashKey[Path]()
@@ -117,6 +109,8 @@ def _classify(error: BaseException) -> tuple[Ending, str]:
 def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> None:
     """Add the attribute ``raftmon`` to the report of one phase. It has plain values, because reports are serialized."""
     if error is not None and RUN_FOLDER in item.stash and report.failed:
+        from raftmon.driver.testing.starvation import excuse_timeout
+
         error = excuse_timeout(error, item.stash[RUN_FOLDER])
     ending, message = (Ending.OK, "") if error is None else _classify(error)
     # Plugins for soft assertions fail a report without an error. So does a strict xfail, before the run is judged.
@@ -227,6 +221,11 @@ def _add_from_run(phases: Sequence[Any]) -> None:
     failed = next((report for report in annotated if report.failed), None)
     if failed is None:
         return
+
+    from raftmon.driver.storage.crashes import list_crashes
+    from raftmon.driver.storage.recording import Recording
+    from raftmon.driver.storage.repetition import read_repetition
+    from raftmon.driver.storage.run_folder import RunFolder
 
     folder = RunFolder(Path(failed.raftmon["run"]))
     messages = "\n".join(report.raftmon["message"] for report in annotated)

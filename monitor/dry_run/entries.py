@@ -21,10 +21,6 @@ from raftmon.monitor.raft.database.schema import RUN_ALIGNMENT
 from raftmon.monitor.raft.database.store import KEPT_VALUE
 from raftmon.monitor.raft.message import Entry, LoggedOperation, restore_key
 from raftmon.monitor.rules.message_view import with_text_bytes
-from raftmon.setup.util.deferred_imports import deferred_imports
-
-with deferred_imports():
-    from raftmon.monitor.raft.decoder import Decoder
 
 _MOST_PACKETS = 256  # whose messages wait for their rows
 _MOST_REMEMBERED = 1 << 16  # entries
@@ -102,6 +98,8 @@ class _DecodedPackets:
 
     def _decode(self, capture: Path, codecs: Sequence[Codec]) -> Iterator[int]:
         """Decode one packet at each step, and yield its number."""
+        from raftmon.monitor.raft.decoder import Decoder
+
         decoder = Decoder(codecs=codecs, forgiving=True)
         for packet in read_capture(capture):
             for message in decoder.add_captured(packet):

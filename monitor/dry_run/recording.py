@@ -29,12 +29,7 @@ from raftmon.monitor.raft.fields import CONTEXT_BYTES
 from raftmon.monitor.splice.segments import parse
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import MTU, Link
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.numeric_order import sort_numerically
-
-with deferred_imports():
-    from raftmon.monitor.queue.whole_segments import cut_segment
-    from raftmon.monitor.recorder.message_sink import decode_capture
 
 _MOST_FLOWS = 4096
 _LEAST_MTU = 576  # RFC 791. It leaves room for a payload, whatever a SYN claims
@@ -116,6 +111,8 @@ class RecordedTraffic:
             self.gaps["packets that were skipped, because they are not between two known nodes"] += 1
             return
 
+        from raftmon.monitor.queue.whole_segments import cut_segment
+
         if view.syn and (syn := parse(packet.data)) is not None and syn.mss:
             self._announced_mtus[link] = syn.mss + view.payload_offset - len(syn.options)
         mtu = _LEAST_MTU if len(packet.data) <= _LEAST_MTU else self._find_mtu(link)
@@ -173,6 +170,8 @@ def open_recording(path: Path) -> Iterator[RecordedTraffic]:
             database = locate_messages(path)
             capture = next(path.glob("packets.pcapng"), None)
         elif is_capture(path):
+            from raftmon.monitor.recorder.message_sink import decode_capture
+
             database = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / MESSAGES_FILE
             capture = path
             decode_capture(capture, database)

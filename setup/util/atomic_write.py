@@ -12,11 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from raftmon.setup.errors import InputError, is_full
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.private_files import limit_mode
-
-with deferred_imports():
-    import psutil
 
 
 @contextlib.contextmanager
@@ -96,4 +92,9 @@ def _staged(file: Path, name: str) -> Iterator[Path]:
 
 def _is_mount_point(file: Path) -> bool:
     """Whether a file is mounted by itself. ``os.path.ismount`` misses one from the filesystem of its folder."""
-    return file.exists() and any(mount.mountpoint == str(file) for mount in psutil.disk_partitions(all=True))
+    if not file.exists():
+        return False
+
+    import psutil
+
+    return any(mount.mountpoint == str(file) for mount in psutil.disk_partitions(all=True))

@@ -16,12 +16,6 @@ from raftmon.driver.storage.run_folder import CONFIG, LIVE, REPLACEABLE, RunFold
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import written_whole
-from raftmon.setup.util.deferred_imports import deferred_imports
-
-with deferred_imports():
-    from raftmon.driver.analysis.exports.pcapng import write_commented_capture
-    from raftmon.driver.analysis.report.report import render_report
-    from raftmon.driver.storage.shared_copy import open_shared
 
 _MOST_BYTES = 20 * 1024**3
 _MOST_FILES = 100_000
@@ -34,14 +28,20 @@ def pack(folder: RunFolder, target: Path, *, private_data: bool = False) -> tupl
 
     Raises InputError if ``folder`` is not a run folder, or if ``target`` exists or cannot be written.
     """
+    from raftmon.driver.storage.shared_copy import open_shared
+
     if not (folder.path / CONFIG).is_file():
         raise InputError(f"{folder.path} is not a run folder: {CONFIG} is missing")
     refuse_existing(target)
 
     with open_shared(folder, private_data=private_data) as shared:
         if shared.omission:
+            from raftmon.driver.analysis.report.report import render_report
+
             (shared.folder.path / "report.html").write_text(render_report(Recording(folder)), encoding="utf-8")
             if is_capture(folder.packets):  # only the packets' headers show which messages waited in TCP
+                from raftmon.driver.analysis.exports.pcapng import write_commented_capture
+
                 write_commented_capture(None, folder.packets, shared.folder.packets, blank=True)
         return _write_zip(shared.folder, target)
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 import orjson
@@ -29,12 +29,10 @@ from raftmon.driver.storage.run_folder import CONFIG, find_run
 from raftmon.monitor.raft.message import text_of as message_text
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.atomic_write import written_whole
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.json_lines import json_lines
 
-with deferred_imports():
+if TYPE_CHECKING:
     from raftmon.driver.analysis.logs.grid import LogGrid
-    from raftmon.driver.analysis.logs.reading import read_logs
 
 OPERATION_COLUMNS = ("at_s", "latency_ms", "process", "node", "host", "f", "key", "value", "outcome", "error")
 MESSAGE_COLUMNS = (
@@ -295,6 +293,8 @@ class LoadedRun:
 
     def logs_at(self, seconds: float | None = None, group: str | None = None) -> LogGrid:
         """Return each node's log at a time, by default at the end, as ``raftmon messages --logs-at`` draws it."""
+        from raftmon.driver.analysis.logs.reading import read_logs
+
         with _read_messages(recording := self.rows.recording):
             return read_logs(recording, seconds, group)
 

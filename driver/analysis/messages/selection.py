@@ -39,10 +39,6 @@ from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import kinds_asked
 from raftmon.monitor.raft.treatment import Fate
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.deferred_imports import deferred_imports
-
-with deferred_imports():
-    from raftmon.driver.analysis.messages.lag import measure_lag
 
 if TYPE_CHECKING:
     from raftmon.driver.analysis.messages.operations.record import OperationTrace
@@ -163,6 +159,8 @@ def compute_statistics(
     recording: Recording, query: MessageQuery, note: Callable[[str], None]
 ) -> tuple[dict[str, Any], Extent]:
     """Return the statistics of a query's messages, as ``--stats --format json`` prints them, and their extent."""
+    from raftmon.driver.analysis.messages.lag import measure_lag
+
     wanted = _validate_query(query, recording, note)
     is_selection = wanted != Filter()
     selected = wanted.condition_on_ids(recording.zero_ns)

@@ -13,11 +13,7 @@ import orjson
 
 from raftmon.driver.storage.private_data import is_private
 from raftmon.driver.storage.recording import Recording
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.shell_commands import format_command
-
-with deferred_imports():
-    from raftmon.driver.analysis.report.inspection import build_inspection
 
 _DIGEST = "digest of the report"
 _BEFORE_STORY = b'<script type="application/json" id="story">'  # see web/frame.html
@@ -31,6 +27,8 @@ def vouch_for_report(recording: Recording) -> dict[str, str]:
 
 def recall_inspection(recording: Recording) -> dict[str, Any]:
     """Return ``build_inspection``."""
+    from raftmon.driver.analysis.report.inspection import build_inspection
+
     if recording.has_own_messages and (digest := recording.derived.get(_DIGEST)):
         page = _read_report(recording)
         if hashlib.sha256(page).hexdigest() == digest:

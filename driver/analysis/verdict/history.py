@@ -8,10 +8,6 @@ from raftmon.driver.checkers.base import Checker, Result
 from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.recording import Recording
-from raftmon.setup.util.deferred_imports import deferred_imports
-
-with deferred_imports():
-    from raftmon.driver.checkers.wire.checker import same_text
 
 RunChecker = Callable[[Checker, History], Result]
 """``check_safely``, or the same with other limits."""
@@ -52,4 +48,7 @@ def select_recorded_keys(recording: Recording) -> History:
     keys = {*recording.facts.unrecorded_keys, *recording.facts.doubtful_keys}
     if not keys:
         return history
+
+    from raftmon.driver.checkers.wire.checker import same_text
+
     return history.with_operations(operation for operation in history if same_text(operation.key) not in keys)

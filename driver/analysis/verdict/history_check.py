@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from msgspec import structs
 
@@ -16,13 +17,9 @@ from raftmon.driver.checkers.selection import chosen_checkers
 from raftmon.driver.checkers.supported_operations import PerKey, explaining
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.recording import Recording
-from raftmon.setup.util.deferred_imports import deferred_imports
 
-with deferred_imports():
+if TYPE_CHECKING:
     from raftmon.driver.analysis.results import conclusions
-    from raftmon.driver.analysis.verdict import explanations
-    from raftmon.driver.analysis.verdict.checks import Kind, run_checks
-    from raftmon.driver.analysis.verdict.run_problems import leave_out_damaged_facts
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,12 +62,17 @@ def check_history(
         checkers = _select_checkers(recording, config)
         return HistoryCheck(checkers, [run_checker(checker, recording.history) for checker in checkers])
 
+    from raftmon.driver.analysis.verdict.checks import Kind, run_checks
+    from raftmon.driver.analysis.verdict.run_problems import leave_out_damaged_facts
+
     damage = leave_out_damaged_facts(recording)
     checkers = _select_checkers(recording, config)
     if config.checkers:  # they replace all checks of the data, and no liberty of a test overrules the user
+        from raftmon.driver.analysis.verdict.explanations import ABOUT_NODES
+
         history = select_recorded_keys(recording)
         results = [run_checker(checker, history) for checker in checkers]
-        results += run_checks(recording, (), only=(Kind.RUN, Kind.APPLICATION, *explanations.ABOUT_NODES)).results
+        results += run_checks(recording, (), only=(Kind.RUN, Kind.APPLICATION, *ABOUT_NODES)).results
     else:
         results = run_checks(recording, checkers, run_checker=run_checker).results
     return HistoryCheck(checkers, results + damage)
@@ -87,12 +89,18 @@ def _select_checkers(recording: Recording, config: CheckConfig) -> list[Checker]
 
 def check_run_problems(recording: Recording) -> list[Result]:
     """Return what can be said about a run without a history: the outcome of its test, and its own problems."""
+    from raftmon.driver.analysis.results import conclusions
+    from raftmon.driver.analysis.verdict.checks import run_checks
+    from raftmon.driver.analysis.verdict.run_problems import leave_out_damaged_facts
+
     damage = leave_out_damaged_facts(recording)
     return run_checks(recording, (), only=(TEST_NAME, conclusions.RUN)).results + damage
 
 
 def conclude_again(recording: Recording, results: Sequence[Result]) -> list[conclusions.Conclusion]:
     """Return the lines of the verdict of a run that was checked again. What it measured is taken from its results."""
+    from raftmon.driver.analysis.results import conclusions
+
     stored = recording.results
     checkers = {name: row for name, row in stored.checkers.items() if name == conclusions.AVAILABILITY}
     checkers |= {result.checker: result.to_row() for result in results}

@@ -16,11 +16,6 @@ from typing import TYPE_CHECKING, Any
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.storage.older_runs.config import upgrade_settings
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.deferred_imports import deferred_imports
-
-with deferred_imports():
-    from raftmon.driver.storage.older_runs.counters import upgrade_counters
-    from raftmon.driver.storage.older_runs.faults import upgrade_fault_row
 
 if TYPE_CHECKING:
     from raftmon.driver.histories.history import History
@@ -62,6 +57,8 @@ def upgrade_results(content: Mapping[str, Any], read_history: Callable[[], Histo
     if isinstance(settings := results.get("config"), dict):
         results["config"] = upgrade_settings(settings)
     if monitor := results.pop("monitor", None):  # it is null in a run without a monitor
+        from raftmon.driver.storage.older_runs.counters import upgrade_counters
+
         results["monitor"] = upgrade_counters(monitor) if isinstance(monitor, dict) else monitor
 
     checker_by_sentence = _index_sentences(results.get("checkers"))
@@ -88,6 +85,8 @@ def _list_waived_checks(results: Mapping[str, Any]) -> Iterator[str]:
 
 def upgrade_facts(content: Mapping[str, Any], read_history: Callable[[], History]) -> dict[str, Any]:
     """Return the content of a ``facts.json`` of any release with today's fields. ``content`` stays as it is."""
+    from raftmon.driver.storage.older_runs.faults import upgrade_fault_row
+
     facts = dict(content)
     _upgrade_rows(facts, "faults", upgrade_fault_row)
     if "exits" not in facts and "stayed_down" in facts:  # the other ends were not recorded

@@ -15,7 +15,7 @@ import sqlite3
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import orjson
 
@@ -27,13 +27,10 @@ from raftmon.monitor.raft.fields import SCHEMA_VERSION
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.format_versions import check_format
 
-with deferred_imports():
-    from raftmon.monitor.packets.capture_reader import read_capture
+if TYPE_CHECKING:
     from raftmon.monitor.raft.codecs.base import Codec
-    from raftmon.monitor.raft.decoder import Decoder
 
 WANTED = "messages.wanted"
 """A file next to ``messages.sqlite`` during the run. Its modification time is that of the last request."""
@@ -272,6 +269,9 @@ def find_recorded(record: Path, capture: Path, number: int, codecs: Sequence[Cod
 
 def _decode_candidates(capture: Path, row: sqlite3.Row, codecs: Sequence[Codec]) -> Iterator[RaftMessage]:
     """Yield the messages with the connection, direction, and first and last packet of the row."""
+    from raftmon.monitor.packets.capture_reader import read_capture
+    from raftmon.monitor.raft.decoder import Decoder
+
     decoder = Decoder(codecs=codecs, forgiving=True)
     ends = _ends(row)
     for packet in read_capture(capture):

@@ -2,7 +2,6 @@
 
 import pytest
 
-from raftmon.monitor.dry_run import entries
 from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.raft.database.store import KEPT_VALUE
 from raftmon.monitor.recorder.message_sink import decode_capture
@@ -34,7 +33,7 @@ def list_values(source):
 
 def test_repeated_entries_come_from_the_database(tmp_path, monkeypatch):
     capture = record(tmp_path, [append(2, b"a", b"b")] * REPEATS + [append(2, b"a", b"b", b"c")])
-    monkeypatch.setattr(entries, "Decoder", lambda **_: pytest.fail("decoded again"))
+    monkeypatch.setattr("raftmon.monitor.raft.decoder.Decoder", lambda **_: pytest.fail("decoded again"))
     assert list_values(capture) == [(b"a", b"b")] * REPEATS + [(b"a", b"b", b"c")]
 
 

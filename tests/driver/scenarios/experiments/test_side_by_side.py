@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from raftmon.driver.analysis.account.record import RaftAccount, Tenure
 from raftmon.driver.analysis.results.statistics import list_failovers_ms
 from raftmon.driver.cli import compare, main, run_options
+from raftmon.driver.scenarios.experiments import side_by_side
 from raftmon.driver.scenarios.experiments.reckon import COMPARED
 from raftmon.driver.scenarios.experiments.side_by_side import (
     ComparedRun,
@@ -61,7 +62,7 @@ def test_the_figure_has_a_panel_for_each_experiment_and_system_that_was_measured
 
 def test_each_option_has_an_effect_or_a_warning(tmp_path, without_servers, monkeypatch, capsys):
     runs = [replace(RUN, experiment=name, seed=seed) for seed in "12" for name in COMPARED]
-    monkeypatch.setattr(compare, "observe_systems", lambda *_, **__: ObservedSeries(runs, tmp_path, False))
+    monkeypatch.setattr(side_by_side, "observe_systems", lambda *_, **__: ObservedSeries(runs, tmp_path, False))
     monkeypatch.chdir(tmp_path)
 
     assert main(["compare", "--systems=etcd", "--json", "--csv=a.csv", "--svg=a.svg", "--cut=3"]) == 0
