@@ -47,7 +47,6 @@ from raftmon.setup.util.run_log import RunLog
 
 if TYPE_CHECKING:
     from raftmon.driver.histories.history import History
-    from raftmon.driver.storage.derived import DerivedResults
 
 _FIRST_FORMAT_OF_CONFIG = 3  # whose config.json has today's fields
 
@@ -100,13 +99,6 @@ class Recording:
         recording = cls() if history.meta.folder is None else cls(RunFolder(history.meta.folder))
         recording.history = history
         return recording
-
-    @cached_property
-    def derived(self) -> DerivedResults:
-        """The results that are slow to compute. Without ``derived.json``, they last as long as this recording."""
-        from raftmon.driver.storage.derived import DerivedResults
-
-        return DerivedResults(self.folder.path)
 
     @cached_property
     def config(self) -> Config:

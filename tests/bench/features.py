@@ -22,7 +22,9 @@ from typing import NamedTuple
 
 import psutil
 
-from raftmon.driver.storage.derived import DERIVED
+from raftmon.driver.analysis.health.diagnose import diagnose
+from raftmon.driver.analysis.stored_diagnosis import DIAGNOSIS_FILE, save_diagnosis
+from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.util.cache import cache_home
 from tests.bench.installations import Installation
@@ -77,18 +79,16 @@ class Feature(NamedTuple):
     has_sizes: bool = True
 
 
-def _time_command(line: str, installation: Installation, workload: Workload, *, has_answers: bool = False) -> float:
-    """Time a command on a run without stored answers, or its second call on one that stores them."""
-    answers = workload.run.path / DERIVED
-    answers.unlink(missing_ok=True)
+def _time_command(line: str, installation: Installation, workload: Workload, *, is_diagnosed: bool = False) -> float:
+    """Time a command on a run, which has a stored diagnosis only if it ``is_diagnosed``."""
+    (workload.run.path / DIAGNOSIS_FILE).unlink(missing_ok=True)
+    if is_diagnosed:
+        save_diagnosis(workload.run, diagnose(Recording(workload.run)))
     with tempfile.TemporaryDirectory(dir=installation.folder) as folder:
         paths = {"RUN": workload.run.path, "CAPTURE": workload.run.packets, "HISTORY": workload.run.history}
         if "HISTORY" in line:  # in its folder, it would be checked with the run's other files
             paths["HISTORY"] = Path(shutil.copy(workload.run.history, folder))
         words = [paths.get(word, word.replace("OUT", f"{folder}/out")) for word in shlex.split(line)]
-        if has_answers:
-            answers.write_text("{}")
-            installation.call("raftmon", *words)
         return installation.call("raftmon", *words).cpu_s
 
 
@@ -123,7 +123,7 @@ def _serve(installation: Installation, run: RunFolder) -> Iterator[Callable[[str
 
 def _time_page(page: str, installation: Installation, workload: Workload, *, visits: int = 1) -> float:
     """Time the last of some visits to a page, on a new server."""
-    (workload.run.path / DERIVED).unlink(missing_ok=True)
+    (workload.run.path / DIAGNOSIS_FILE).unlink(missing_ok=True)
     with _serve(installation, workload.run) as visit:
         return [visit(page) for _ in range(visits)][-1]
 
@@ -178,7 +178,7 @@ _PAGES = ("messages", "messages.json?where=kind~Vote", "trace/0", "linearization
 FEATURES = (
     *(Feature(line, partial(_time_command, line), has_sizes=False) for line in _SMALL_COMMANDS),
     *(Feature(line, partial(_time_command, line)) for line in _COMMANDS),
-    Feature("explain RUN, again", partial(_time_command, "explain RUN", has_answers=True)),
+    Feature("explain RUN, again", partial(_time_command, "explain RUN", is_diagnosed=True)),
     *(Feature(f"Python: {name}", partial(_time_python, code)) for name, code in _PROGRAMS.items()),
     *(Feature(f"serve: {page}", partial(_time_page, page)) for page in _PAGES),
     Feature("serve: messages, again", partial(_time_page, "messages", visits=2)),
