@@ -1,8 +1,7 @@
 """Holds the events that a reader found, before ``pairing.pair`` converts them to operations.
 
-Readers append one row per event, with one array per field. Invalid lines become Problems. ``_scan.pyx`` fills the same
-arrays without a Python object per event. Readers of complete operations append two rows for each, and say which rows
-belong together (``add_operations``).
+Readers append one row per event, with one array per field. Invalid lines become Problems. Readers of complete
+operations append two rows for each, and say which rows belong together (``add_operations``).
 """
 
 from __future__ import annotations
