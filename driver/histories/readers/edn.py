@@ -49,6 +49,7 @@ _FLOAT = re.compile(r"[-+]?\d+(?:\.\d*)?(?:[eE][-+]?\d+)?M?$")
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", '"': '"', "\\": "\\", "b": "\b", "f": "\f"}
 _CHARACTERS = {"newline": "\n", "space": " ", "tab": "\t", "return": "\r"}
 _MAX_DIGITS = 4000  # Python itself refuses to read longer integers (CVE-2020-10735)
+_CURLY_QUOTES = "\u201c\u201d\u201e\u201f\u2033\uff02"
 _LITERALS = {"nil": None, "true": True, "false": False}
 
 
@@ -112,6 +113,8 @@ def _parse_scalar(match: re.Match[str]) -> Any:
     if match["string"] is not None:
         return _unescape_string(match["string"])
     if match["atom"]:
+        if match["atom"][0] in _CURLY_QUOTES:  # as a symbol, the text would end at its first space
+            raise EdnError("a text in curly quotes, which need to be straight ones", match.start())
         return _parse_atom(match["atom"])
     # A character is written as \a, \newline or \u0041.
     name = match["character"]

@@ -47,13 +47,12 @@ SAME = [(0, "write", "rot", "ok"), (1, "read", "rot", "ok")]
     [
         lambda text: text.replace("\n", "\r\n").encode(),
         lambda text: text.replace("\n", "\r").encode(),
-        lambda text: text.replace('"rot"', "“rot”").encode() if '"process"' not in text else text.encode(),
         lambda text: ("\ufeff" + text).encode(),
         lambda text: text.rstrip("\n").encode(),
         lambda text: bz2.compress(text.encode()),
         lambda text: lzma.compress(text.encode()),
     ],
-    ids=["crlf", "cr", "curly", "bom", "no newline", "bz2", "xz"],
+    ids=["crlf", "cr", "bom", "no newline", "bz2", "xz"],
 )
 def test_the_same_text_saved_in_another_way(tmp_path, text, change):
     assert told(tmp_path, change(text)) == SAME
@@ -84,11 +83,7 @@ def test_a_last_letter_in_a_code_page_is_not_taken_for_a_cut(tmp_path):
 @pytest.mark.parametrize(
     "change",
     [
-        lambda text: text.replace("}\n", "},\n"),
-        lambda text: "```json\n" + text + "```\n",
-        lambda text: "// of n1\n" + text,
-        lambda text: text.replace('"', "“"),
-        lambda text: "".join(f"{json.loads(line)}\n" for line in text.splitlines()),
+        lambda text: text.replace("}\n", "}\n\ufeff", 1),
         lambda text: text.replace("000}", "000.0}").replace(": 0,", ": 0.0,"),
         lambda text: text.replace(": 0,", ': "0",').replace("1000}", '"1000"}'),
         lambda text: text.replace('"ok"', '" OK."'),
@@ -103,8 +98,6 @@ def test_lines_that_are_nearly_json(tmp_path, change):
     "change",
     [
         lambda text: text.replace("}]", "},\n]"),
-        lambda text: "// of n1\n" + text,
-        lambda text: text.replace("}, ", "},\n// next\n"),
         lambda text: text.replace("[{", '[{"process":"nemesis","type":"info","f":"kill"}, {'),
         lambda text: text.replace("1000}", "1e3}"),
     ],

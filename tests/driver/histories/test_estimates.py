@@ -15,9 +15,6 @@ ROWS = [{"process": one % 5, "f": "write", "value": 1, "start": 2 * one, "end": 
 FORMS = {
     "JSON lines": lambda: "\n".join(map(json.dumps, ROWS)),
     "JSON": lambda: json.dumps(ROWS),
-    "JSON5": lambda: json.dumps(ROWS).replace('"write"', "'write'").replace('"', "").replace("}]", "},]"),
-    "Python": lambda: str(ROWS),
-    "Python, lines": lambda: "\n".join(map(str, ROWS)),
     "log": lambda: "\n".join(f"10:02:11 INFO {json.dumps(row)}" for row in ROWS),
     "logfmt": lambda: "\n".join(" ".join(f"{name}={value}" for name, value in row.items()) for row in ROWS),
 }

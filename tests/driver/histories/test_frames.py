@@ -1,4 +1,4 @@
-"""A history as one JSON value: a data frame of pandas', or a list inside of something else."""
+"""A history as one JSON value: a list of records, which may be inside of something else."""
 
 import json
 
@@ -19,13 +19,15 @@ OPERATIONS = [
     {"client": 0, "op": "write", "value": 1, "result": "ok", "start": 1, "end": 2},
     {"client": 1, "op": "read", "value": None, "result": 1, "start": 3, "end": 4},
 ]
-WAYS = {
+FRAMES = {
     "columns": lambda rows: {name: {str(at): row[name] for at, row in enumerate(rows)} for name in rows[0]},
     "split": lambda rows: {"columns": list(rows[0]), "index": [0], "data": [list(row.values()) for row in rows]},
     "index": lambda rows: {str(at): row for at, row in enumerate(rows)},
+    "a list a column": lambda rows: {name: [row[name] for row in rows] for name in rows[0]},
+}
+WAYS = {
     "table": lambda rows: {"schema": {"fields": [{"name": "index"}]}, "data": rows},
     "records": lambda rows: rows,
-    "a list a column": lambda rows: {name: [row[name] for row in rows] for name in rows[0]},
     "inside": lambda rows: {"seed": 3, "nodes": ["a", "b"], "history": rows},
     "a list a client": lambda rows: [rows[: len(rows) // 2], rows[len(rows) // 2 :]],
     "a list a client by name": lambda rows: {"0": rows[: len(rows) // 2], "1": rows[len(rows) // 2 :]},
@@ -35,7 +37,7 @@ WAYS = {
 @pytest.mark.parametrize("rows", [EVENTS, OPERATIONS], ids=["events", "operations"])
 @pytest.mark.parametrize("indent", [None, 2])
 @pytest.mark.parametrize("way", WAYS)
-def test_every_way_of_writing_a_frame_gives_the_same_history(tmp_path, rows, indent, way):
+def test_every_way_of_writing_the_list_gives_the_same_history(tmp_path, rows, indent, way):
     (tmp_path / "h.json").write_text(json.dumps(WAYS[way](rows), indent=indent))
     history = read_history(tmp_path / "h.json")
     assert [(one.process, one.f, one.value, one.call_ns, one.return_ns) for one in history] == [
@@ -45,15 +47,18 @@ def test_every_way_of_writing_a_frame_gives_the_same_history(tmp_path, rows, ind
     assert history.problems == []
 
 
-WRITTEN = [
-    '{:name "test" :history [{:process 0 :type :invoke :f :write :value 1 :time 1} {:process 0 :type :ok :time 2}]}',
-    "[ // JSON5\n{process: 0, type: 'invoke', f: 'write', value: 1, time: 1,}, {process: 0, type: 'ok', time: 2}, ]",
-]
+@pytest.mark.parametrize("rows", [EVENTS, OPERATIONS], ids=["events", "operations"])
+@pytest.mark.parametrize("indent", [None, 2])
+@pytest.mark.parametrize("way", FRAMES)
+def test_a_frame_without_a_list_of_rows_is_refused_with_what_to_do(tmp_path, rows, indent, way):
+    (tmp_path / "h.json").write_text(json.dumps(FRAMES[way](rows), indent=indent))
+    with pytest.raises(InputError, match=r"a data frame that has no list of rows.*orient='records'"):
+        read_history(tmp_path / "h.json")
 
 
-@pytest.mark.parametrize("text", WRITTEN, ids=["EDN", "JSON5"])
-def test_a_value_in_another_notation(tmp_path, text):
-    (tmp_path / "h").write_text(text)
+def test_a_list_inside_a_map_of_edn(tmp_path):
+    events = "{:process 0 :type :invoke :f :write :value 1 :time 1} {:process 0 :type :ok :time 2}"
+    (tmp_path / "h").write_text(f'{{:name "test" :history [{events}]}}')
     history = read_history(tmp_path / "h")
     assert [(one.f, one.value, one.call_ns, one.return_ns) for one in history] == [("write", 1, 1, 2)]
     assert history.problems == []
@@ -70,18 +75,3 @@ def test_rows_without_names_are_refused_with_what_to_do(tmp_path):
     (tmp_path / "h.json").write_text(json.dumps([list(row.values()) for row in EVENTS]))
     with pytest.raises(InputError, match=r"rows without the names of their columns.*orient='records'"):
         read_history(tmp_path / "h.json")
-
-
-@pytest.mark.parametrize(
-    ("written", "meant"),
-    [
-        (r"a\nb\t\r\b\f\v\0", "a\nb\t\r\b\f\v\0"),
-        (r"\x41\u00e9\ud83d\ude00", "A\u00e9\U0001f600"),
-        (r"""it\'s "a\\n" \q""", 'it\'s "a\\n" q'),
-        ("a\\\nb", "ab"),
-    ],
-    ids=["controls", "codes", "quotes", "continued line"],
-)
-def test_json5_has_escapes_within_single_quotes(tmp_path, written, meant):
-    (tmp_path / "h").write_text(WRITTEN[1].replace("value: 1", f"value: '{written}'"))
-    assert [operation.value for operation in read_history(tmp_path / "h")] == [meant]

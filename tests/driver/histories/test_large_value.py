@@ -1,4 +1,4 @@
-"""One value of 10 MB takes some times its size to read, in every form: regular expressions kept 200 bytes a letter."""
+"""One value of 10 MB takes some times its size to read: regular expressions kept 200 bytes a letter."""
 
 from __future__ import annotations
 
@@ -21,12 +21,11 @@ print(operations, peak_kb // 1024)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("form", [json.dumps, str])
-def test_its_memory_is_bounded(form, tmp_path: Path) -> None:
+def test_its_memory_is_bounded(tmp_path: Path) -> None:
     value = "x" * 10_000_000
     rows = [{"process": 0, "f": f, "value": value, "start": at, "end": at + 1} for f, at in (("write", 1), ("read", 3))]
     path = tmp_path / "history"
-    path.write_text("\n".join(map(form, rows)))
+    path.write_text("\n".join(map(json.dumps, rows)))
     done = subprocess.run([sys.executable, "-c", READ, str(path)], capture_output=True, text=True, check=True)
     operations, megabytes = map(int, done.stdout.split())
     assert operations == 2

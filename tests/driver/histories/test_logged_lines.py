@@ -10,7 +10,6 @@ LINES = {
     "in brackets": '[client-0] {"process": 0, "type": "TYPE", "f": "write", "value": "a b", "time": AT}',
     "logfmt": 'level=info process=0 type=TYPE f=write value="a b" time=AT',
     "Go": '{Process:0 Type:TYPE F:write Value:"a b" Time:AT}',
-    "JavaScript": "{ process: 0, type: 'TYPE', f: 'write', value: 'a b', time: AT }",
 }
 
 
