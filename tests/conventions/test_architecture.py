@@ -149,7 +149,8 @@ def test_the_import_of_a_command_is_recognized(source, commands):
 def test_every_private_method_of_a_network_is_called():
     """An override stays behind unnoticed if its base class inlines or renames the method."""
     networks = list(ROOT.glob("adapters/*/network.py"))
-    callers = "".join(file.read_text() for file in [*networks, *ROOT.glob("driver/search/messages/*.py")])
+    bases = [*ROOT.glob("driver/search/messages/*.py"), *ROOT.glob("driver/testing/stepping/*.py")]
+    callers = "".join(file.read_text() for file in [*networks, *bases])
     methods = {name for file in networks for name in re.findall(r"^    def (_[a-z]\w*)\(self", file.read_text(), re.M)}
     assert methods
     assert methods - set(re.findall(r"\.(_\w+)", callers)) == set()
