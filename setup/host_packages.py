@@ -16,7 +16,6 @@ from raftmon.setup.host import Machine, SetupError, read_answer, say, tail
 from raftmon.setup.python_packages import NEWEST_PYTHON, WITHOUT_WHEELS
 from raftmon.setup.util.shell_commands import format_command
 
-BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 PROXIES = ("http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY", "no_proxy", "ALL_PROXY")
 _LONGEST_LOCK_S = 900
 _LOCK_PAUSE_S = 3
@@ -37,7 +36,7 @@ _TEST_PROGRAMS = {
     "iproute2": ("ip",),
     "mininet": ("mn",),
     "bridge-utils": ("brctl",),
-    "chromium": BROWSERS,
+    "chromium": ("chromium", "chromium-browser", "google-chrome"),
     "zsh": ("zsh",),
     "fish": ("fish",),
 }
