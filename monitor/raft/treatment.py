@@ -118,6 +118,8 @@ _PACKET_STEPS = {
         rf"(?:delay|[\w-]+: held|held) (?P<ms>\d+(?:\.\d+)?(?:e\+\d+)?) ms|reorder|{WAITS_ITS_TURN}"
     ),
 }
+_HARMLESS_STEP = re.compile(rf"(?:mirror|kill|pause|freeze|spliced|release|send as|too many|{BEHIND_GAP})\b")
+"""The monitor's other steps. They keep no data from the packet's receiver."""
 _REWRITTEN_TERM = re.compile(r"rewrite \w+ term \S+ index \S+ \((?:[^)]*?; )??term \d+ -> (?P<term>\d{1,20})[;)]")
 _EXPORTED_MESSAGES = re.compile(r"; Msg\w+ \S+->\S+ term .*")  # `raftmon export` appends them to a comment
 
@@ -182,6 +184,11 @@ class TreatmentStep:
     splices: bool = False
     is_of_rate: bool = False
     rule: str = ""
+
+    @property
+    def is_custom(self) -> bool:
+        """Whether a rule changed the packet in a way that has no effect of its own, such as its headers."""
+        return self.effect is RuleEffect.OTHER and bool(self.rule) and not _HARMLESS_STEP.match(self.text)
 
 
 @dataclass(frozen=True)

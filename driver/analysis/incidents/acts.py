@@ -154,6 +154,8 @@ def _may_have_made(fault: FaultRecord, hold: LinkHold) -> bool:
     if fault.kinds and hold.effect in REMOVALS and hold.kind not in fault.kinds:
         return False
     is_meanwhile = fault.overlaps(hold.start_ns - MOMENT_NS, hold.last_ns + MOMENT_NS)
+    if hold.effect is RuleEffect.OTHER:  # an action with words of its own may have any mechanism
+        return is_meanwhile and any(fault.id == f"rule {name}" for name in hold.rules)
     is_on_link = not fault.affected_links or hold.link in fault.affected_links
     mechanisms = (Mechanism.RATE,) if hold.is_of_rate else _ON_PACKETS.get(hold.effect, _ON_MESSAGES)
     return is_meanwhile and is_on_link and fault.may_act(hold.link.split("->"), mechanisms)

@@ -49,6 +49,7 @@ class LinkHold:
     acts: int = 1
     is_total: bool = False
     is_of_rate: bool = False  # a rate limit made it, and no other rule
+    rules: tuple[str, ...] = ()  # that acted on the packets of a hold whose ``effect`` is OTHER
 
     @property
     def is_stray_loss(self) -> bool:
@@ -66,7 +67,7 @@ class LinkFollower:
     def __init__(self) -> None:
         self.contacts: list[Contact] = []
         self._holds: list[LinkHold] = []
-        self._newest: dict[tuple[str, RuleEffect, str, bool, bool], LinkHold] = {}
+        self._newest: dict[tuple[str, RuleEffect, str, bool, bool, tuple[str, ...]], LinkHold] = {}
         self._drops_in_a_row: dict[str, LinkHold] = {}
         # The first dropped byte, by the key of its acknowledgement.
         self._missing: dict[bytes, tuple[int, LinkHold]] = {}
@@ -141,6 +142,8 @@ class LinkFollower:
         for step in treatment.steps:
             if step.effect in REMOVALS or step.effect in _CHANGES:
                 self._merge(begin(step))
+            elif step.is_custom:
+                self._merge(replace(begin(step), rules=tuple(step.rule.split("+"))))
         return False
 
     def _add_total(self, drops: LinkHold, passed_ns: int) -> None:
@@ -156,7 +159,7 @@ class LinkFollower:
     def _merge(self, hold: LinkHold) -> None:
         """Add a hold, or extend the one before it. A long wait does not make the short ones around it long."""
         is_severe = hold.longest_ns >= SEVERE_NS and not hold.is_stray_loss
-        key = (hold.link, hold.effect, hold.kind, hold.is_of_rate, is_severe)
+        key = (hold.link, hold.effect, hold.kind, hold.is_of_rate, is_severe, hold.rules)
         before = self._newest.get(key)
         if before is None or hold.start_ns > before.stop_ns + _REPEAT_NS or hold.start_ns < before.start_ns:
             self._newest[key] = hold

@@ -1,5 +1,7 @@
 """The phases of an outage, from made-up messages. n1 leads term 2 until 1 s."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
@@ -8,7 +10,7 @@ from raftmon.driver.analysis.account.reading import read_raft
 from raftmon.driver.analysis.account.record import Account, Packets, TcpStall
 from raftmon.driver.analysis.account.words import describe_election, describe_refusals
 from raftmon.driver.analysis.incidents.phases import Investigation
-from raftmon.driver.analysis.messages.links import Contact, LinkHold
+from raftmon.driver.analysis.messages.links import Contact, LinkFollower, LinkHold
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outage import Outage
@@ -320,6 +322,27 @@ def test_a_rule_in_python_that_drops_everything_is_a_cut(explain, window_ms, end
     dropping = rule("rule mine", 1000, window_ms, "n1->n3", Mechanism.LOSS)
     incident = explain("n3", 2.9, [], dropping, holds=holds, stalls=stalls)
     assert [(each.kind, each.end_s) for each in incident.phases] == [("fault", end_s), ("backoff", 2.9)]
+
+
+@pytest.mark.parametrize(
+    ("comment", "causes"),
+    [
+        ("window 0, by rule mine", ("rule mine",)),
+        ("headers changed, by rule mine\nuser verdict", ("rule mine",)),
+        ("window 0, by rule other", ()),
+        ("mirror, by rule mine", ()),
+        ("held: behind a gap, by rule mine", ()),
+        ("a user's comment in an older recording", ()),
+    ],
+)
+def test_an_action_with_words_of_its_own_is_attributed_to_its_rule(explain, comment, causes):
+    follower = LinkFollower()
+    for at_ms in range(1000, 3001, 100):
+        follower.add(SimpleNamespace(number=at_ms, time_ns=at_ms * MS, interface="n1->n3", comment=comment), None)
+    mine = rule("rule mine", 1000, 3000, "n1->n3", Mechanism.RATE, id="rule mine")
+    incident = explain("n3", 3.0, [], mine, holds=follower.finish())
+    assert incident.causes == causes
+    assert [phase.text for phase in incident.phases] == ["rule mine changed packets" if causes else "unexplained"]
 
 
 def test_a_link_in_backoff_counts_against_the_quorum(explain):
