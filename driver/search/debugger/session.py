@@ -29,11 +29,7 @@ from raftmon.monitor.raft.message import MessageHead
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.freezer.freezer import Freezer
 from raftmon.setup.topology import Link
-from raftmon.setup.util.deferred_imports import deferred_imports
 from raftmon.setup.util.shell_commands import format_command
-
-with deferred_imports():
-    from raftmon.driver.testing import options
 
 FAULT = "fault"
 """The breakpoint at the start of a fault."""
@@ -392,6 +388,8 @@ class StepSession:
         steps = swap_leader((step for step, _ in steps_with_effects), self._first_leader, _FIRST)
         trace = swap_leader((effect for _, effect in steps_with_effects), self._first_leader, _FIRST)
         if as_test:
+            from raftmon.driver.testing import options
+
             self.world.keep_test(steps, file)
             replay = format_command("pytest", file, options.REWRITE_OPTION)
         else:
