@@ -50,7 +50,7 @@ class IdlenessWatcher:
     def reached(self, within_s: float) -> bool:
         """Wait until all processes are idle. Return False if they are not within ``within_s``."""
         deadline = time.monotonic() + within_s
-        counters = None
+        counters = self._read_counters()
         quiet_rounds = 0
         while quiet_rounds < _ROUNDS:
             if not all(self._await_idle(process, deadline) for process in self._processes.values()):
