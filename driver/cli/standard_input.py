@@ -12,6 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from importlib import import_module
 from pathlib import Path
 from typing import BinaryIO
 
@@ -117,6 +118,9 @@ def progress(
     if not (is_terminal or in_log) or threading.current_thread() is not threading.main_thread():
         yield
         return
+
+    if is_terminal:  # ``wrap_line`` needs it, and a signal's handler would find it half imported if it interrupted that
+        import_module("rich.cells")
 
     begin = time.monotonic()
     shown = False
