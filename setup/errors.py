@@ -22,7 +22,7 @@ NEEDS_LINUX = (
 )
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 """The errnos of a full disk or of an exceeded limit of the user (a quota, `ulimit -f`)."""
-_LEAST_SIMILARITY = 0.75
+_MIN_SIMILARITY = 0.75
 _EQUALLY_SIMILAR = 0.05
 _LETTERS_PER_TYPO = 4
 _SHORTEST_PART = 3
@@ -75,7 +75,7 @@ def find_near_misses(word: str, known: Iterable[str]) -> list[str]:
         matcher = SequenceMatcher(None, plain, typed)
         length = max(len(plain), len(typed))
         typos = length - sum(block.size for block in matcher.get_matching_blocks())
-        if matcher.ratio() >= _LEAST_SIMILARITY and typos <= max(1, length // _LETTERS_PER_TYPO):
+        if matcher.ratio() >= _MIN_SIMILARITY and typos <= max(1, length // _LETTERS_PER_TYPO):
             similarities[name] = matcher.ratio()
         elif len(typed) >= _SHORTEST_PART and f"-{typed}" in f"-{plain}":
             longer.append(name)

@@ -118,7 +118,7 @@ def ask_in_sandbox(probes: Sequence[HostProbe]) -> list[ProbeResult]:
 
 _QUEUE = 0
 _TOPOLOGY = Topology.star(2, client_hosts=0)
-_LEAST_FREE_MB = 500
+_MIN_FREE_MB = 500
 _SLOW_SYNC_MS = 50.0
 _SYNCS = 20
 _LOG_GROUP = 77
@@ -349,7 +349,7 @@ def _probe_disk(folder: Path) -> str:
             os.fdatasync(file.fileno())
         sync_ms = (time.monotonic() - began) * 1000 / _SYNCS
 
-    if free_mb < _LEAST_FREE_MB:
+    if free_mb < _MIN_FREE_MB:
         raise OSError(errno.ENOSPC, f"{free_mb} MB free in {folder}")
     if sync_ms > _SLOW_SYNC_MS:
         raise RaftmonError(f"one fdatasync takes {sync_ms:.0f} ms in {folder}: the slow disk will cause elections")

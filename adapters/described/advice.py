@@ -10,7 +10,7 @@ from raftmon.adapters.described import patterns
 from raftmon.adapters.described.client import ClientProtocol
 from raftmon.adapters.described.probes import Meaning, Probe, ProbeLog, Question, list_texts
 
-_LEAST_SAMPLES = 2
+_MIN_SAMPLES = 2
 
 
 class Draft:
@@ -65,7 +65,7 @@ class Draft:
 
     def _propose_outcome(self, meaning: Meaning, wanted: Sequence[Probe], successes: Sequence[Probe]) -> str:
         """Return the line for a pattern that makes an outcome certain, and so must match no failure, if any."""
-        if len(wanted) < _LEAST_SAMPLES:
+        if len(wanted) < _MIN_SAMPLES:
             return ""
         unserved = [
             probe

@@ -22,7 +22,7 @@ _REQUEST = re.compile(r"([A-Z]+\s+)?\w+://")
 _PROGRAM = re.compile(r"\.{0,2}/|\{here\}/|\$\{?SERVER|(tcp|grpc)://")
 _BEFORE = "before:"
 _RETRY_S = 0.3
-_LEAST_REQUEST_S = 2.0
+_MIN_REQUEST_S = 2.0
 _LONGEST_REQUEST_S = 20.0
 
 
@@ -79,7 +79,7 @@ def send_until_accepted(
     may_have_succeeded = False
     while True:
         channels: dict[str, Any] = {}
-        timeout_s = min(_LONGEST_REQUEST_S, max(_LEAST_REQUEST_S, deadline_s - time.monotonic()))
+        timeout_s = min(_LONGEST_REQUEST_S, max(_MIN_REQUEST_S, deadline_s - time.monotonic()))
         try:
             response = request.send(find_words(), timeout_s, channels)
         except (Definite, Indefinite) as error:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Sequence
 from typing import Protocol, TypeVar
 
 _USUAL_SHARE = 2 / 3
-_LEAST_OF_ONE_NODE = 4
+_MIN_OF_ONE_NODE = 4
 
 
 class Sample(Protocol):
@@ -30,5 +30,5 @@ def select_usual(samples: Sequence[_Sample], read_trait: Callable[[_Sample], Has
     by_node = defaultdict(list)
     for sample, trait in zip(samples, traits, strict=True):
         by_node[sample.node].append(trait)
-    usual.update(own[0] for own in by_node.values() if len(own) >= _LEAST_OF_ONE_NODE and len(set(own)) == 1)
+    usual.update(own[0] for own in by_node.values() if len(own) >= _MIN_OF_ONE_NODE and len(set(own)) == 1)
     return [sample for sample, trait in zip(samples, traits, strict=True) if trait in usual]

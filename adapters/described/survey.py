@@ -27,12 +27,12 @@ from raftmon.setup.topology import Host
 from raftmon.setup.util.marked_values import find_marked
 
 _WRITES_PER_ROUND = 2
-_LEAST_REPEATS = 4
-_LEAST_S = 2.0
+_MIN_REPEATS = 4
+_MIN_S = 2.0
 """How long a node must keep giving a response with a success status. Its writes may be on their way until then."""
-_LEAST_ERROR_S = 8.0
+_MIN_ERROR_S = 8.0
 """How long a node must keep giving an error, or any response if no write is known to be stored. It may be starting."""
-_MOST_IDLE_ROUNDS = 3
+_MAX_IDLE_ROUNDS = 3
 _SAMPLING_ROUNDS = 4
 """How many rounds a ready cluster gets if a response may be that of a failed request."""
 _OVERWRITES = (Question.OVERWRITE, Question.REPEAT)
@@ -51,7 +51,7 @@ def _find_origin(streak: list[Probe], suspects: Sequence[list[Probe]]) -> list[P
     return next(
         other
         for other in suspects
-        if other[0].node == first.node and other[0].time_s <= first.time_s and len(other) >= _LEAST_REPEATS
+        if other[0].node == first.node and other[0].time_s <= first.time_s and len(other) >= _MIN_REPEATS
     )
 
 
@@ -103,8 +103,8 @@ class Survey:
         suspects = self._list_suspects(names, view, are_ready=are_ready)
         for streak in suspects:
             is_error = not self._protocol.is_success(streak[-1].response)
-            least_s = _LEAST_ERROR_S if is_error or not self._log.list_stored() else _LEAST_S
-            is_lasting = len(streak) >= _LEAST_REPEATS and streak[-1].time_s - streak[0].time_s >= least_s
+            least_s = _MIN_ERROR_S if is_error or not self._log.list_stored() else _MIN_S
+            is_lasting = len(streak) >= _MIN_REPEATS and streak[-1].time_s - streak[0].time_s >= least_s
             if is_lasting and not self._has_stalled(streak[0].time_s):
                 return FileReport(rows, mistake=self._describe_mistake(_find_origin(streak, suspects), rows))
 
@@ -125,7 +125,7 @@ class Survey:
         if len(self._log.list_stored()) >= _WRITES_PER_ROUND:
             return False
         if self._log.list_lost():  # these may be refusals, or writes that the server loses
-            return self._idle_rounds < _MOST_IDLE_ROUNDS
+            return self._idle_rounds < _MAX_IDLE_ROUNDS
         return any(probe.meaning is Meaning.NOT_LEADER for probe in self._log.probes)
 
     def _needs_samples(self) -> bool:
@@ -203,7 +203,7 @@ class Survey:
     def _has_stalled(self, since_s: float) -> bool:
         """Whether a cluster that has stored writes has hardly stored any since a time. All its nodes may fail then."""
         stored = self._log.list_stored()
-        return bool(stored) and sum(probe.time_s >= since_s for probe in stored) < _LEAST_REPEATS
+        return bool(stored) and sum(probe.time_s >= since_s for probe in stored) < _MIN_REPEATS
 
     # What the clients learn from the check.
 

@@ -21,15 +21,15 @@ from raftmon.setup.topology import Host, Topology, node_at
 API_PORT = 8001
 PEER_PORT = 9001
 _ASK_AGAIN_S = 0.1
-_MOST_REPLICAS = 6
+_MAX_REPLICAS = 6
 """Three voters and three stand-bys get the log. Nodes that join after them are spares."""
 
 
 def _list_replicas(node: Host) -> list[tuple[str, int]]:
     """Return the addresses of the nodes that have the log, if this node joins as a spare."""
-    if node.index <= _MOST_REPLICAS:
+    if node.index <= _MAX_REPLICAS:
         return []
-    return [(replace(node, index=index).address, PEER_PORT) for index in range(1, _MOST_REPLICAS + 1)]
+    return [(replace(node, index=index).address, PEER_PORT) for index in range(1, _MAX_REPLICAS + 1)]
 
 
 class DqliteAdapter:

@@ -24,7 +24,7 @@ from raftmon.monitor.raft.message import Entry, LoggedOperation, RaftMessage
 _VERSION = struct.pack("<Q", 1)
 _CONNECT = 11
 _HIGHEST_REQUEST = 31
-_MOST_WORDS = 1 << 16  # in a connection's first request
+_MAX_WORDS = 1 << 16  # in a connection's first request
 _SHORTEST_HELLO = 32
 _LONGEST_ADDRESS = 512
 _ADDRESS = re.compile(rb"[\w.:\[\]%-]+:\d{1,5}")
@@ -64,7 +64,7 @@ def _begins(start: bytes, from_start: bool) -> bool | None:
 
 def _is_request(start: bytes) -> bool:
     words, kind, _schema, unused = struct.unpack_from("<IBBH", start, 8)
-    return bool(0 < words <= _MOST_WORDS and kind <= _HIGHEST_REQUEST and not unused)
+    return bool(0 < words <= _MAX_WORDS and kind <= _HIGHEST_REQUEST and not unused)
 
 
 def _hello_size(data: bytes | bytearray, offset: int = 0) -> int:

@@ -19,7 +19,7 @@ from raftmon.adapters.api_spec import ApiScript, escape_braces
 from raftmon.adapters.etcd.endpoint import Endpoint, find_endpoint
 from raftmon.adapters.etcd.observer import ASK_S, EtcdObserver, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests
-from raftmon.adapters.etcd.semantics import MOST_EVENTS, ORDERS, TO_THE_END, apply_request, end_lease
+from raftmon.adapters.etcd.semantics import MAX_EVENTS, ORDERS, TO_THE_END, apply_request, end_lease
 from raftmon.adapters.etcd.settings import keep_tuning
 from raftmon.search import ANY, Api, ApiObject, RequestKind
 from raftmon.setup.topology import Host
@@ -370,7 +370,7 @@ class EtcdDeclaration(Api):
     def _expected_watch(state: Mapping[str, Any], response: Any) -> Any:
         """Return the events that a watch must have sent. A response is [first revision, events]."""
         events = state["events"]
-        if not response or not state["sure"] or len(events) >= MOST_EVENTS:
+        if not response or not state["sure"] or len(events) >= MAX_EVENTS:
             return ANY  # the model may lack events, so it accepts every response
 
         # An event begins with its revision. One whose revision is unknown may come anywhere among the others.

@@ -13,8 +13,8 @@ from typing import Any
 
 from raftmon.search import ANY
 
-MOST_EVENTS = 400
-_MOST_PAST = 8
+MAX_EVENTS = 400
+_MAX_PAST = 8
 TO_THE_END = "\0"
 """The end of a range that has all further keys."""
 ORDERS = {"down": 0, "created": 2, "changed": 3}
@@ -33,7 +33,7 @@ def apply_request(
     request: str,
     arguments: Mapping[str, Any],
     revision: Any,
-    most_events: int | None = MOST_EVENTS,
+    most_events: int | None = MAX_EVENTS,
 ) -> Any:
     """Apply a put, delete, get or txn as a whole, or not at all, and return ``[<any>, result]`` or the refusal."""
     # Work on a copy, because a transaction may be refused halfway.
@@ -44,7 +44,7 @@ def apply_request(
         return ["no", str(error.args[0])]
 
     if len(trial["events"]) > len(state["events"]):  # keys have changed: remember them for reads of past revisions
-        state["past"] = [*state["past"], [revision, dict(trial["keys"])]][-_MOST_PAST:]
+        state["past"] = [*state["past"], [revision, dict(trial["keys"])]][-_MAX_PAST:]
     state |= {"keys": trial["keys"], "events": trial["events"][-most_events:] if most_events else trial["events"]}
     return [ANY, result]
 

@@ -26,7 +26,7 @@ _FILES = {
 """The package of each file. A file imports only earlier ones."""
 _GZIP_HEADER = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\xff"
 _LAST_FIELD = b"b\x06proto3"
-_MOST_BYTES = 1 << 16
+_MAX_BYTES = 1 << 16
 _GATEWAY_PATH = re.compile(rb"/v3/([a-z/-]+)")
 
 
@@ -73,7 +73,7 @@ def _unpack_all(image: mmap.mmap) -> Iterator[bytes]:
     offset = 0
     while (offset := image.find(_GZIP_HEADER, offset + 1)) > 0:
         try:
-            yield zlib.decompressobj(zlib.MAX_WBITS | 16).decompress(image[offset : offset + _MOST_BYTES], _MOST_BYTES)
+            yield zlib.decompressobj(zlib.MAX_WBITS | 16).decompress(image[offset : offset + _MAX_BYTES], _MAX_BYTES)
         except zlib.error:
             continue
 

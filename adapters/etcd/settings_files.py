@@ -19,7 +19,7 @@ from raftmon.setup.errors import InputError
 
 _KEY_OF_K3S = re.compile(r"cluster-init|tls-san\+?|write-kubeconfig.*|kube.*-arg\+?|etcd-(expose-metrics|snapshot-.*)")
 _KEYS_OF_BOTH = {"data-dir", "debug"}
-_MOST_FLAG_BYTES = 64 << 10  # of all together, which must fit on a command line
+_MAX_FLAG_BYTES = 64 << 10  # of all together, which must fit on a command line
 
 
 def read_settings(path: Path) -> list[Setting]:
@@ -44,7 +44,7 @@ def _check_values(settings: Sequence[Setting], path: Path) -> None:
     for setting in settings:
         flag = setting.as_flag()
         size += len(flag.encode(errors="replace"))
-        if size > _MOST_FLAG_BYTES:
+        if size > _MAX_FLAG_BYTES:
             raise InputError(f"{setting.place or path}: the settings have more than 64 KiB: shorten the longest")
         if any(character == "\0" or "\ud800" <= character <= "\udfff" for character in flag):
             raise InputError(f"{setting.place or path}: this has a NUL or another character that is no text: remove it")

@@ -12,8 +12,8 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.util.user_text import read_user_text
 
 WANTED = "give etcd's YAML file, an environment file, a unit of systemd, a pod's manifest or a Compose file"
-_MOST_FILE_BYTES = 1 << 20
-_MOST_EXPANDED = 4 << 20
+_MAX_FILE_BYTES = 1 << 20
+_MAX_EXPANDED = 4 << 20
 _ITEM_COST = 8  # so that empty items use up the budget too
 _REFERENCE = re.compile(r"\$(?:\{(\w+)\}|\((\w+)\)|(\w+))")
 
@@ -22,7 +22,7 @@ class TextBudget:
     """Counts the text that one file produces through its variables, its aliases and the files that it names."""
 
     def __init__(self) -> None:
-        self._left = _MOST_EXPANDED
+        self._left = _MAX_EXPANDED
 
     def spend(self, text: str, place: str) -> str:
         """Count a text, and return it. Raises InputError if the budget is used up."""
@@ -48,7 +48,7 @@ def name_unread(what: str) -> Setting:
 def read_text(path: Path) -> str:
     """Return the text of a file of settings, without what editors add. Raises InputError."""
     try:
-        if path.stat().st_size > _MOST_FILE_BYTES:
+        if path.stat().st_size > _MAX_FILE_BYTES:
             raise InputError(f"{path} has more than 1 MiB: give only the part with etcd's settings")
         if not path.is_file():  # several processes read it, so no pipe will do
             raise InputError(f"{path} is not a file of settings: {WANTED}")

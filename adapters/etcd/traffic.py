@@ -60,7 +60,7 @@ _MAX_RESPONSE_BYTES = 1 << 26
 _NEEDED_HEADERS = frozenset((":path", "grpc-status", "grpc-message"))
 _SERVICES = ("/etcdserverpb.", "/v3lockpb.", "/v3electionpb.")
 _UNNAMED = "unidentified calls"
-_MOST_HELD = 10_000  # unidentified calls
+_MAX_HELD = 10_000  # unidentified calls
 _PREFIX_BYTES = 5  # before a message of gRPC: whether it is compressed, and its size
 _OTHER_FRAMES = (0, 4, 6, 8)  # DATA, SETTINGS, PING, WINDOW_UPDATE
 _FRAME_HEADER_BYTES = 9  # of HTTP/2: three of length, the type, the flags, four of the stream
@@ -368,7 +368,7 @@ class EtcdClientConversation(TappedConversation):
         if call.response is not None or _outcome_of(call.error) == FAIL:
             self.observed.end_unknown(effects, call.end_ns)
         held = self._unidentified.setdefault(reference, [])
-        if len(held) < _MOST_HELD:
+        if len(held) < _MAX_HELD:
             held.append((call, effects))
         self._note_possible_put(reference, call)
 
@@ -380,7 +380,7 @@ class EtcdClientConversation(TappedConversation):
             puts = self._recorder.state.possible_puts
             written = (key, text(value), revision_of(call.response))
             puts.setdefault(written, (self, reference))
-            if len(puts) > _MOST_HELD:
+            if len(puts) > _MAX_HELD:
                 oldest = next(iter(puts))
                 del puts[oldest]
 

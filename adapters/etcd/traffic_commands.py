@@ -27,8 +27,8 @@ from raftmon.driver.histories.byte_text import text
 from raftmon.monitor.raft.codecs.protobuf_message import message
 
 Message = dict[int, list[Any]]
-_MOST_KEYS = 1_000_000
-_MOST_REMEMBERED = 100_000  # leases and their keys
+_MAX_KEYS = 1_000_000
+_MAX_REMEMBERED = 100_000  # leases and their keys
 _SECOND_NS = 1_000_000_000
 _PLAIN_RANGE = frozenset((1, 2, 3, 5, 6, 7))
 _FILTERED_RANGE = _PLAIN_RANGE | {10, 11, 12, 13}  # by revisions
@@ -96,7 +96,7 @@ class KnownRevisions:
 
     def note(self, key: str, revision: int, value: str | None) -> None:
         """Note that a key had a value at a revision."""
-        if len(self.newest) >= _MOST_KEYS:
+        if len(self.newest) >= _MAX_KEYS:
             self.newest.clear()  # what a condition on a revision requires is unknown then
         newest_revision, _ = self.newest.get(key, (1, None))  # revisions begin at 1, and 0 means unknown
         if revision >= newest_revision:
@@ -139,7 +139,7 @@ class CapturedLeases:
     def _make_room(self) -> None:
         """Count one more lease or key. Beyond the limit, forget all leases, whose keys may then vanish at any time."""
         self._remembered += 1
-        if self._remembered > _MOST_REMEMBERED:
+        if self._remembered > _MAX_REMEMBERED:
             for lease_id in self._leases:
                 self.revoke(lease_id, call_ns=0)
             self._leases.clear()

@@ -70,7 +70,7 @@ _NAMES = {
     15: "ProducerIds", 17: "BrokerRegistrationChange", 20: "NoOp", 23: "BeginTransaction", 24: "EndTransaction",
     25: "AbortTransaction", 27: "RegisterController",
 }  # fmt: skip
-_MOST_NAMES = 100_000
+_MAX_NAMES = 100_000
 
 
 @dataclass(slots=True)
@@ -146,7 +146,7 @@ class Metadata:
 
     def _name_topic(self, topic_id: bytes, name: str) -> None:
         """Remember a topic's name. A topic that is created again has new logs, so its name gets a part of its id."""
-        if topic_id in self.names or len(self.names) >= _MOST_NAMES:
+        if topic_id in self.names or len(self.names) >= _MAX_NAMES:
             return
         self.names[topic_id] = f"{name}/{topic_id.hex()[:8]}" if name in self.used_names else name
         self.used_names.add(name)
@@ -232,7 +232,7 @@ def entries_of(data: bytes, *, metadata: bool) -> list[Entry]:
 
 _LOG = (b"__cluster_metadata", bytes(15) + b"\x01")
 """How requests name the metadata log: by its name, or by its id."""
-_MOST_WAITING = 1000
+_MAX_WAITING = 1000
 _SAMPLE_HEADER = bytes((0, 0, 0, 99, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9))
 """A valid header of a request, which completes one that is cut off."""
 _NAME = re.compile(rb"[ -~]*")
@@ -321,7 +321,7 @@ class KafkaTap(LengthPrefixedTap):
         if api == FETCH:
             parts = self._update_fetch_session(body, parts)
         self.asked[correlation_id] = (api, version, parts)
-        while len(self.asked) > _MOST_WAITING:
+        while len(self.asked) > _MAX_WAITING:
             self.asked.popitem(last=False)
 
     def _learn_sender(self, node_id: int) -> None:

@@ -28,7 +28,7 @@ from raftmon.setup.util.waiting import attempt, until
 _T = TypeVar("_T")
 PEER_PORT = 6222
 MONITOR_PORT = 8222
-_MOST_REPLICAS = 5
+_MAX_REPLICAS = 5
 _ASK_AGAIN_S = 0.1
 _PAUSE_S = 0.05
 _REQUEST_TIMEOUT_S = 1.0
@@ -52,7 +52,7 @@ class NatsAdapter:
     name = "nats"
     leader_is_asked = True  # the wire has the leader of JetStream's own group too
     needs_majority = True
-    most_voters = _MOST_REPLICAS
+    most_voters = _MAX_REPLICAS
     promises = _AT_LEAST_ONCE
     joins_running = True
     clean_exit_codes = (1,)  # of some releases, such as 2.10.27
@@ -114,7 +114,7 @@ class NatsAdapter:
 
         def ask(left_s: float) -> bool:
             with contextlib.closing(NatsClient(node, left_s)) as client:
-                client.make_bucket(min(len(topology.nodes), _MOST_REPLICAS))
+                client.make_bucket(min(len(topology.nodes), _MAX_REPLICAS))
             return True
 
         return ask_until(ask, timeout_s, _ASK_AGAIN_S)

@@ -202,7 +202,7 @@ SCRIPT = ApiScript(
 _ASK_S = 1.0
 _STREAM_FULL_ERRORS = (10077, 10054, 10047)
 _MESSAGES = ["last", "last", "first", "middle"]
-_MOST_ACKNOWLEDGED = 400
+_MAX_ACKNOWLEDGED = 400
 
 
 class NatsDeclaration(Api):
@@ -453,7 +453,7 @@ def _apply_consume(state: dict[str, Any], response: Any) -> Any:
         return response
     acknowledged = state["acknowledged"]
     redelivered = [seq for seq in response if seq in acknowledged] if state["shape"]["replicas"] > 1 else []
-    state["acknowledged"] = sorted({*acknowledged, *response})[-_MOST_ACKNOWLEDGED:]
+    state["acknowledged"] = sorted({*acknowledged, *response})[-_MAX_ACKNOWLEDGED:]
     return f"no message of {redelivered}, whose acknowledgement was confirmed" if redelivered else response
 
 

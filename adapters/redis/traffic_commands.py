@@ -376,7 +376,7 @@ _ANY_ARGUMENT = frozenset((
     "RPOPLPUSH", "SMOVE", "SORT", "XGROUP", "ZMPOP",
 ))  # fmt: skip
 _SCRIPTS = frozenset(("EVAL", "EVALSHA", "FCALL"))
-_MOST_DIGITS = 10
+_MAX_DIGITS = 10
 _EVERY_KEY = _SCRIPTS | {"DEBUG", "SWAPDB"}
 """Listed only to recognise connections by them. A script may use keys that it does not declare."""
 _ERASING_CLUSTER_COMMANDS = (b"RESET", b"FLUSHSLOT")
@@ -401,6 +401,6 @@ def _list_named_keys(name: str, words: Words) -> Words:
     """Return the keys that a script declares. Any argument of a command that is not known may be a key."""
     if name not in _EVERY_KEY:
         return words
-    if name in _SCRIPTS and len(words) > 1 and words[1].isdigit() and len(words[1]) < _MOST_DIGITS:
+    if name in _SCRIPTS and len(words) > 1 and words[1].isdigit() and len(words[1]) < _MAX_DIGITS:
         return words[2 : 2 + int(words[1])]  # after the script and the number of its keys
     return ()

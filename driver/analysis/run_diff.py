@@ -16,7 +16,7 @@ from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.setup.errors import RaftmonError
 
 _LATE_S = 0.2
-_MOST_NODES = 6
+_MAX_NODES = 6
 
 Message = tuple[str, str, str]
 
@@ -107,7 +107,7 @@ def likeliest_naming(before: Sequence[Message], after: Sequence[Message], fixed:
     """
     nodes = sorted({name for _, source, target in (*before, *after) for name in (source, target) if name})
     own = {name: name for name in nodes}
-    if len(nodes) > _MOST_NODES:
+    if len(nodes) > _MAX_NODES:
         return own
 
     def count_agreeing(names: dict[str, str]) -> int:

@@ -303,7 +303,7 @@ _KEEPS = {
     "pram": "every process's own order",
     "monotonic": "the four session guarantees",
 }
-_MOST_SHRUNK = 200  # operations; with more, the counterexample contains those that the failed view needed
+_MAX_SHRUNK = 200  # operations; with more, the counterexample contains those that the failed view needed
 _MAX_TIMELINE_OPERATIONS = 40
 
 
@@ -371,7 +371,7 @@ class AtLevel(SearchingChecker):
     ) -> Counterexample:
         """Return a counterexample for a violated level. A small history is first shrunk, for at most ``budget_s``."""
         witnesses = sorted(verdict.needed, key=lambda operation: operation.call_ns) or operations
-        if len(operations) <= _MOST_SHRUNK:
+        if len(operations) <= _MAX_SHRUNK:
             witnesses = _shrink(operations, model, self.level, budget_s)
         # After shrinking, another process may be the one whose reads cannot be explained.
         recheck = _check_level(witnesses, model, self.level, Limits(timeout_s=1.0, memory_mb=1000))

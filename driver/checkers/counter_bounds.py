@@ -22,7 +22,7 @@ from raftmon.driver.histories.history import History, is_number
 from raftmon.driver.histories.operation import Operation
 from raftmon.setup.errors import InputError
 
-_MOST_SUMS = 100_000  # the number of distinct sums of indefinite adds; with more, only the bounds are checked
+_MAX_SUMS = 100_000  # the number of distinct sums of indefinite adds; with more, only the bounds are checked
 
 
 class CounterBounds:
@@ -131,11 +131,11 @@ def _check_final_reads(
     sums = {certain}
     for amount in indefinite:
         sums |= {total + amount for total in sums}
-        if len(sums) > _MOST_SUMS:
+        if len(sums) > _MAX_SUMS:
             break
 
     for read in reads:
-        is_possible = low <= read.value <= high if len(sums) > _MOST_SUMS else read.value in sums
+        is_possible = low <= read.value <= high if len(sums) > _MAX_SUMS else read.value in sums
         if not is_possible:
             bounds = f"{low}" if low == high else f"a sum between {low} and {high}"
             sentence = f"a final read was {read.value}; acknowledged and indefinite adds make it {bounds}"

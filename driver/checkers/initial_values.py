@@ -26,8 +26,8 @@ from raftmon.driver.histories.history import NEVER, OUTCOME_FAIL, Columns, Histo
 from raftmon.driver.histories.operation import Operation
 
 _USUAL_DEFAULTS = frozenset(map(freeze, (0, 0.0, False, "", "0", [], {})))
-_MOST_TRIED = 3
-_MOST_NAMED = 20  # registers whose own initial values are reported
+_MAX_TRIED = 3
+_MAX_NAMED = 20  # registers whose own initial values are reported
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,11 +155,11 @@ def _guess_register_values(history: History) -> Iterator[Any]:
 
     if not empty_keys:
         common = Counter(code for codes in candidates.values() for code in codes)
-        yield from (seen.values[code] for code, _ in common.most_common(_MOST_TRIED))
+        yield from (seen.values[code] for code, _ in common.most_common(_MAX_TRIED))
 
     keys = history.columns.keys.objects
     by_key = {_name_key(keys[key]): seen.values[codes[0]] for key, codes in candidates.items()}
-    fits_in_option = 0 < len(by_key) <= _MOST_NAMED and None not in by_key
+    fits_in_option = 0 < len(by_key) <= _MAX_NAMED and None not in by_key
     keys_differ = empty_keys or len(set(map(freeze, by_key.values()))) > 1
     if fits_in_option and keys_differ:
         yield by_key
@@ -213,7 +213,7 @@ def _guess_from_early_reads(history: History) -> Iterator[Any]:
     if any(initial_by_key.values()):
         if len(set(map(freeze, initial_by_key.values()))) == 1:
             yield next(iter(initial_by_key.values()))
-        elif len(initial_by_key) <= _MOST_NAMED:
+        elif len(initial_by_key) <= _MAX_NAMED:
             yield initial_by_key
 
 

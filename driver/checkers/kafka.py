@@ -39,8 +39,8 @@ from raftmon.driver.histories.operation import Operation
 from raftmon.setup.errors import InputError
 
 _MIN_EMPTY_POLLS = 3  # a new consumer may not have received any records yet
-_LEAST_RECORDS = 10
-_MOST_RECORDS = 500
+_MIN_RECORDS = 10
+_MAX_RECORDS = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +183,7 @@ def _find_agreeing_reads(polls: list[LogPoll], after_ns: int) -> list[Operation]
     # The size of a poll that was followed by more records may be a limit on all polls.
     batch_limits = {poll.previous.records for poll in polls if poll.previous is not None and poll.offsets}
     for last in last_polls:
-        may_be_truncated = last.records in batch_limits or last.records >= _MOST_RECORDS
+        may_be_truncated = last.records in batch_limits or last.records >= _MAX_RECORDS
         if may_be_truncated or not _has_read_from_start(last, after_ns):
             return []
     return [poll.operation for poll in last_polls]
@@ -196,7 +196,7 @@ def _has_read_from_start(last: LogPoll, after_ns: int) -> bool:
     while first.previous is not None and 0 not in first.offsets:
         first = first.previous
         records += len(first.offsets)
-    return 0 in first.offsets and first.operation.call_ns > after_ns and records >= _LEAST_RECORDS
+    return 0 in first.offsets and first.operation.call_ns > after_ns and records >= _MIN_RECORDS
 
 
 @dataclass(slots=True)

@@ -21,7 +21,7 @@ APART_ADVICE = (
 
 _IP_PROTOCOL = slice(9, 10)
 _ICMP = b"\x01"  # the protocol in an IPv4 header; a response such as "port unreachable" is not data
-_MOST_PACKETS = 3_000_000
+_MAX_PACKETS = 3_000_000
 """The number of packets to read. Nodes that communicate do so within the first few packets."""
 
 
@@ -70,7 +70,7 @@ def _links_with_data(capture: Path) -> Iterator[str]:
     from raftmon.monitor.raft.treatment import parse_treatment
 
     with contextlib.suppress(RaftmonError):  # a truncated capture is used as far as it goes
-        for packet in islice(read_capture(capture), _MOST_PACKETS):
+        for packet in islice(read_capture(capture), _MAX_PACKETS):
             segment = read_segment(packet.data)
             has_data = bool(segment.payload) if segment is not None else packet.data[_IP_PROTOCOL] != _ICMP
             if has_data or parse_treatment(packet.comment).steps:

@@ -94,7 +94,7 @@ def version_conflict(history: History) -> tuple[Operation, Operation] | None:
     return None
 
 
-_MOST_SUPPORT = 300  # operations in the proof of a violation; a longer chain of cas is not proved again
+_MAX_SUPPORT = 300  # operations in the proof of a violation; a longer chain of cas is not proved again
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,7 +277,7 @@ def _supporting_rows(seen: Observations, violation: ZoneConflict) -> list[int]:
 
     needed = set(violation.rows)
     waiting = list(violation.rows)
-    while waiting and len(needed) < _MOST_SUPPORT:
+    while waiting and len(needed) < _MAX_SUPPORT:
         row = waiting.pop()
         related = {
             writer.get(int(seen.saw[row])),

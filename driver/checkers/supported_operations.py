@@ -40,7 +40,7 @@ from raftmon.driver.histories.functions import TAKING
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import LAST_READS
 
-_LEAST_TRIAL_S = 2.0
+_MIN_TRIAL_S = 2.0
 _SIMPLE_CHECKERS = frozenset(("fifo-queue", "unordered-queue", "lock", "set-full"))
 """Checkers of objects whose operations have no further fields, besides those with initial values."""
 _TYPO_SIMILARITY = 0.7  # minimal similarity to a known name for a likely typing error
@@ -192,7 +192,7 @@ class Understanding:
         """Return a function that checks another interpretation, in about twice the time of the first check."""
         without_explanation = explaining(self.checker, 0.0)
         timeout_s, memory_mb = self.limits
-        trial_s = max(_LEAST_TRIAL_S, 2 * (time.perf_counter() - started))  # per trial, to not delay a clear verdict
+        trial_s = max(_MIN_TRIAL_S, 2 * (time.perf_counter() - started))  # per trial, to not delay a clear verdict
 
         def check(history: History) -> Result:
             left_s = trial_s if timeout_s is None else timeout_s - (time.perf_counter() - started)

@@ -30,7 +30,7 @@ from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.quantities import check_count
-from raftmon.driver.releases.bayesian_search import MOST, MOST_OF_RARE, RowVerdict
+from raftmon.driver.releases.bayesian_search import MAX_OF_RARE, MOST, RowVerdict
 from raftmon.driver.releases.bisect import (
     describe_fixes,
     find_fixes_and_origins,
@@ -73,7 +73,7 @@ def parser(options: CommandParser) -> None:
         "scenario", "a scenario, by name (raftmon reproduce --list) or a file", nargs="?", metavar="NAME|FILE.py"
     )
     options.add("--run RUN", "bisect a failed run (latest: the newest) instead, after shrinking it to a scenario")
-    usual = f"default: {MOST}, and {MOST_OF_RARE} once the bug was seen"
+    usual = f"default: {MOST}, and {MAX_OF_RARE} once the bug was seen"
     options.add("--attempts N", f"maximum attempts for one answer ({usual})", int)
     options.add("--minutes M", "with --run: how long shrinking takes", duration_in("m"), default=15.0)
     options.add_trust("with --run: ")

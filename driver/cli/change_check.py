@@ -25,7 +25,7 @@ from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import check_count, duration_s
 from raftmon.driver.releases.regression import (
     FEWEST_RUNS,
-    MOST_RUNS,
+    MAX_RUNS,
     ChangeCheck,
     ChangeConfig,
     ChangeVerdict,
@@ -48,8 +48,8 @@ def parser(options: CommandParser) -> None:
     options.add("--faults LIST", "faults", default="kill-leader,halves")
     fewer = f"default: {FEWEST_RUNS}; with fewer, outages are not compared"
     options.add("--runs N", f"runs for each fault and server ({fewer})", int, default=FEWEST_RUNS)
-    further = f"default: {MOST_RUNS}"
-    options.add("--most-runs N", f"runs of each server if their results differ ({further})", int, default=MOST_RUNS)
+    further = f"default: {MAX_RUNS}"
+    options.add("--most-runs N", f"runs of each server if their results differ ({further})", int, default=MAX_RUNS)
     options.add("--markdown FILE", "also write the answer as a comment for the pull request", CHANGE_COMMENT)
     options.add("--resume", "continue the same command after an interruption")
     options.share("dask", "junit", "json", "options", workload="register", seed=1, timeout="10m")

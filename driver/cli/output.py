@@ -27,7 +27,7 @@ __all__ = ["NeutralStream", "NonBlockingOutput", "go_on_unread", "keep_lines_who
 
 _ESCAPES = "raftmon-escapes"
 _READER_GONE = (errno.EPIPE, errno.ECONNRESET, errno.EIO)  # a pipe, a socket, a terminal
-_MOST_HELD_TEXTS = 100_000
+_MAX_HELD_TEXTS = 100_000
 
 
 def _escape_unencodable(error: UnicodeError) -> tuple[str, int]:
@@ -140,7 +140,7 @@ class NonBlockingOutput:
     def __init__(self, stream: IO[str]) -> None:
         self._stream = stream
         self._descriptor = stream.fileno()
-        self._held: deque[str] = deque(maxlen=_MOST_HELD_TEXTS)
+        self._held: deque[str] = deque(maxlen=_MAX_HELD_TEXTS)
         self._lock = threading.Lock()
 
     def write(self, text: str) -> int:

@@ -17,7 +17,7 @@ from raftmon.driver.storage.system_title import format_system_title
 from raftmon.setup.binaries.servers import resolve, spec_of
 from raftmon.setup.errors import RaftmonError
 
-_MOST_FAULTS = 4
+_MAX_FAULTS = 4
 
 
 def describe_plan(plan: RunPlan, *, is_interactive: bool = False) -> str:
@@ -40,9 +40,9 @@ def describe_plan(plan: RunPlan, *, is_interactive: bool = False) -> str:
         parts.append(counted(len(config.scripts), "rules file"))
 
     names = list(dict.fromkeys(Path(fault.name).name for fault in plan.faults))
-    faults = f"faults: {', '.join(names[:_MOST_FAULTS])}" if names else "no faults"
-    if len(names) > _MOST_FAULTS:
-        faults += f" and {len(names) - _MOST_FAULTS} more"
+    faults = f"faults: {', '.join(names[:_MAX_FAULTS])}" if names else "no faults"
+    if len(names) > _MAX_FAULTS:
+        faults += f" and {len(names) - _MAX_FAULTS} more"
     return f"{', '.join(parts)}; {faults}"
 
 

@@ -30,7 +30,7 @@ from raftmon.driver.run.interruption import EXIT_INTERRUPTED
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing.launch import (
     JOBS_PER_CPU,
-    MOST_DEFAULT_JOBS,
+    MAX_DEFAULT_JOBS,
     SCRIPTS,
     ContractConfig,
     ScriptConfig,
@@ -76,7 +76,7 @@ def parser(options: CommandParser) -> None:
     options.add("--repeat N", "run it N times, stop at a failure; --junit gets all rounds", int, default=1)
     options.add("-x --exitfirst", "start no more tests after the first failure")
     options.add("--attempts N", "attempts at a test that is not set up or has no verdict", int, default=3)
-    default_jobs = f"{JOBS_PER_CPU} per CPU, at most {MOST_DEFAULT_JOBS}; up to twice as many while CPUs are idle"
+    default_jobs = f"{JOBS_PER_CPU} per CPU, at most {MAX_DEFAULT_JOBS}; up to twice as many while CPUs are idle"
     options.add("--jobs N", f"tests at a time (default: {default_jobs})", int)
     options.share("json", "junit")
     options.add_store()

@@ -33,8 +33,8 @@ from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.monitor.stored_counters import Counters
 from raftmon.setup.errors import InputError, RaftmonError
 
-_MOST_LINKS = 12
-_MOST_MESSAGES = 10
+_MAX_LINKS = 12
+_MAX_MESSAGES = 10
 _FRAME_ROWS = 6  # two borders and four headings
 _STYLES = {"leader": "bold green", "candidate": "yellow", "pre-candidate": "yellow"}
 _SIGNS = {"leader": "★", "candidate": "?", "pre-candidate": "?"}
@@ -74,12 +74,12 @@ def screen(
     messages = _list_rare_messages(record, now_ns)
 
     # Links and messages share the rows that the other parts leave.
-    free_rows = _MOST_LINKS + _MOST_MESSAGES
+    free_rows = _MAX_LINKS + _MAX_MESSAGES
     if height is not None:
         node_rows = nodes.row_count if isinstance(nodes, Table) else 0
         violation_rows = 2 * (len(parts) - 1)
         free_rows = max(2, height - _FRAME_ROWS - node_rows - len(rules) - violation_rows)
-    busiest = busiest[: min(_MOST_LINKS, max(free_rows // 2, free_rows - len(messages)))]
+    busiest = busiest[: min(_MAX_LINKS, max(free_rows // 2, free_rows - len(messages)))]
     messages = messages[: free_rows - len(busiest)]
 
     traffic = ((name, f"{links[name]:,}", f"{rates[name]:,.0f}") for name in busiest)
@@ -134,7 +134,7 @@ def _list_rare_messages(record: sqlite3.Connection | None, now_ns: int) -> list[
     query = f"SELECT kind, source, target, term, time_ns FROM messages WHERE kind NOT IN ({marks}) ORDER BY id DESC"
     return [
         (kind, f"{source or '?'}->{target or '?'}", str(term), f"{(now_ns - time_ns) / 1e9:.1f} s")
-        for kind, source, target, term, time_ns in record.execute(f"{query} LIMIT {_MOST_MESSAGES}", STEADY_KINDS)
+        for kind, source, target, term, time_ns in record.execute(f"{query} LIMIT {_MAX_MESSAGES}", STEADY_KINDS)
     ]
 
 

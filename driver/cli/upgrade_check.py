@@ -37,7 +37,7 @@ from raftmon.driver.search.api.spec_loader import plays_programs
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
 
 _PROGRAMS = "API programs"
-_MOST_MINUTES = 24 * 60
+_MAX_MINUTES = 24 * 60
 
 
 def played_programs(system: str, arguments: argparse.Namespace) -> dict[str, Any]:
@@ -82,8 +82,8 @@ def parser(options: CommandParser) -> None:
 
 def main(arguments: argparse.Namespace) -> int:
     """Do the runs, and say what they came to together."""
-    if not 0 <= arguments.programs <= _MOST_MINUTES:
-        raise InputError(f"--programs is {arguments.programs:g}: give 0 to {_MOST_MINUTES} minutes")
+    if not 0 <= arguments.programs <= _MAX_MINUTES:
+        raise InputError(f"--programs is {arguments.programs:g}: give 0 to {_MAX_MINUTES} minutes")
     system_name, adapter_options = fetch_servers(arguments)
     config = UpgradeConfig(
         system=system_name,

@@ -20,7 +20,7 @@ import orjson
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.secret_variables import redact
 
-MOST_BYTES = 1 << 20
+MAX_BYTES = 1 << 20
 """The largest value that a history takes, as JSON."""
 _MAX_ERROR_CHARACTERS = 10_000
 _NO_TEXT: Any = object.__str__  # what it gives is <object at 0x…>, or a set as {1, 2}
@@ -41,14 +41,14 @@ def why_not_recordable(value: Any) -> str | None:
     Texts, numbers, containers of them, and objects with their own text, such as Decimal, can be recorded. Bytes and
     sets cannot, because their text would be a value that no client wrote. Neither can NaN and infinity, which JSON
     lacks, integers beyond 64 bits, lone surrogates, recursive or deeply nested containers, and values of more than
-    MOST_BYTES.
+    MAX_BYTES.
     """
     kind = type(value)
     if value is None or kind is bool:
         return None
     if kind is int:
         return None if -(1 << 63) <= value < 1 << 64 else "an integer beyond 64 bits"
-    if kind is str and len(value) <= MOST_BYTES // 4 and value.isascii():
+    if kind is str and len(value) <= MAX_BYTES // 4 and value.isascii():
         # The usual case, which needs no trial encoding.
         return None
 
@@ -59,8 +59,8 @@ def why_not_recordable(value: Any) -> str | None:
         cause = error.__cause__ or error
         return f"no JSON value ({str(cause)[:200] or type(cause).__name__})"
 
-    if size > MOST_BYTES:
-        return f"{size:,} bytes long, more than {MOST_BYTES:,}"
+    if size > MAX_BYTES:
+        return f"{size:,} bytes long, more than {MAX_BYTES:,}"
     return non_finite
 
 

@@ -25,7 +25,7 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import written_whole
 
 Event = dict[str, Any]
-_MOST_PROBLEMS = 20
+_MAX_PROBLEMS = 20
 _WITHOUT_ARGUMENT = READING | {"drain", "generate"}
 """Functions that are called without a value."""
 _WITH_MICRO_OPERATIONS = frozenset(("txn", "send", "poll"))
@@ -60,7 +60,7 @@ def events_of(history: History) -> Iterator[Event]:
         # Readers recognize a recorded history by the order of its fields.
         yield {"index": index, **({"time_ns": event["time_ns"]} if history.meta.is_recorded else {}), **event}
 
-    problems = [[str(problem), problem.breaks] for problem in history.problems if problem.breaks][:_MOST_PROBLEMS]
+    problems = [[str(problem), problem.breaks] for problem in history.problems if problem.breaks][:_MAX_PROBLEMS]
     if problems:
         marker = {"process": "nemesis", "type": "info", "f": "convert", "key": None, "value": None}
         yield {"index": index + 1, **marker, "time_ns": timed_events[-1][0] if timed_events else 0, INHERITED: problems}

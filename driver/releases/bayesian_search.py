@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from raftmon.driver.trials.repeats import Repeats
 
 MOST = 60
-MOST_OF_RARE = 180
+MAX_OF_RARE = 180
 """After this number of attempts without an answer there is none; the second is for a bug that was seen."""
 RAREST = 0.2
 """A bug that shows in fewer attempts than this may be taken for none."""
@@ -115,7 +115,7 @@ def next_step(
         return answer
 
     bug_was_seen = any(tally.shown for tally in row)
-    default_limit = MOST_OF_RARE if bug_was_seen else MOST
+    default_limit = MAX_OF_RARE if bug_was_seen else MOST
     if sum(tally.of for tally in row) < (most or default_limit):
         return RowStep(RowVerdict.ASK, _spread(positions, row, at_once))
 

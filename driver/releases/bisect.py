@@ -283,7 +283,7 @@ def bisect_rows(
         yield finding
 
 
-_MOST_NAMED = 6
+_MAX_NAMED = 6
 _ALL_FREE = "all are free of it"
 
 
@@ -301,9 +301,9 @@ def describe_result(
             yield f"    {symptom}"
 
     skipped = list(finding.gone_round.items())
-    for version, why in skipped[:_MOST_NAMED]:
+    for version, why in skipped[:_MAX_NAMED]:
         yield f"  gone round: {named(version)}: {why}"
-    omitted = len(skipped) - _MOST_NAMED
+    omitted = len(skipped) - _MAX_NAMED
     if omitted > 0:
         yield f"  and {omitted} more"
 

@@ -21,7 +21,7 @@ from raftmon.driver.trials.trial_pool import TrialPool
 
 FEWEST_RUNS = 5
 """With fewer runs of each server, no difference of their outages is significant."""
-MOST_RUNS = 20
+MAX_RUNS = 20
 """The limit on the runs of each server if the servers differ."""
 _SIGNIFICANCE = 0.01
 _INTERIM_SHARE = 0.1  # of the significance level, for all comparisons before the last one
@@ -66,7 +66,7 @@ class ChangeConfig:
     store: Path
     workload: str = "register"
     runs: int = FEWEST_RUNS
-    max_runs: int = MOST_RUNS
+    max_runs: int = MAX_RUNS
     seed: int = 1
     timeout_s: float = 600.0
     options: Sequence[str] = ()

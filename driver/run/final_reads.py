@@ -41,7 +41,7 @@ from raftmon.setup.topology import Host
 from raftmon.setup.util.byte_texts import parse_bytes
 from raftmon.setup.util.waiting import attempt, until
 
-MOST_S = 15.0
+MAX_S = 15.0
 """How long the last reads take at most; past that the keys not yet read stay unread, and the results say so."""
 
 _KEY = b'"key":'  # as EventWriter writes them
@@ -52,7 +52,7 @@ _LONGEST_ERROR = 200
 _PROGRESS_S = 4.0
 _RETRY_S = 0.5
 """How long after a round that left something unread the next one begins."""
-_MOST_CALLS_IN_ORDER = 1000  # so few are read in their order
+_MAX_CALLS_IN_ORDER = 1000  # so few are read in their order
 FIRST_PROCESS = LAST_READS.start
 """Process ids of these reads, and indexes of their events, begin here, out of the way of every client's."""
 _IDS_PER_REPETITION = len(LAST_READS) // 10
@@ -66,7 +66,7 @@ def read_back(
     *,
     random: Random | None = None,
     say: Callable[[str], None] = lambda _text: None,
-    most_s: float = MOST_S,
+    most_s: float = MAX_S,
     repetition: int = 0,
 ) -> FinalReads:
     """Make a workload's last calls once through every voter, and append them to the history, with own process ids.
@@ -80,7 +80,7 @@ def read_back(
     if not nodes or not (calls := list(enumerate(list_final_calls(workload, history)))):
         return NO_FINAL_READS
 
-    is_shuffled = len(calls) > _MOST_CALLS_IN_ORDER
+    is_shuffled = len(calls) > _MAX_CALLS_IN_ORDER
     if is_shuffled:
         (random or Random(0)).shuffle(calls)
         say(f"final reads: up to {len(calls):,} through each node, for at most {most_s:g} s")
@@ -253,9 +253,9 @@ class _NodeReader:
 
 _DIFFERING_KEYS = "nodes/differing-keys.json"
 _CATCH_UP_S = 10.0
-_MOST_QUERIES = 5  # of all nodes' hashes
+_MAX_QUERIES = 5  # of all nodes' hashes
 _PAGE_KEYS = 2_000
-_MOST_KEYS = 5_000_000  # of a node, that are compared one by one
+_MAX_KEYS = 5_000_000  # of a node, that are compared one by one
 
 
 def ask_stores(
@@ -301,7 +301,7 @@ def _query_steady_states(
     nodes count as not having responded.
     """
     previous_hashes = None
-    for _ in range(_MOST_QUERIES):
+    for _ in range(_MAX_QUERIES):
         states, call_ns = _query_states(hashes, inspect, nodes, timeout_s)
         by_node = {node: (state["revision"], state["hash"]) for node, state in states.items()}
         has_conflict = len(set(by_node.values())) > len({revision for revision, _ in by_node.values()})
@@ -419,7 +419,7 @@ def stored(inspect: Inspect, node: Host, timeout_s: float) -> Iterator[tuple[str
     """Yield a node's data in the order of its keys. Raises what the adapter raises."""
     after_key = ""
     key_count = 0
-    while key_count < _MOST_KEYS:
+    while key_count < _MAX_KEYS:
         page = inspect.contents(node, _PAGE_KEYS, timeout_s, after_key)
         yield from page.items()
         key_count += len(page)

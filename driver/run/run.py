@@ -373,7 +373,7 @@ class Run:
             silent = [node for node, voter in check.voters.items() if Duty.SERVE in voter.unmet]
             facts.not_serving = dict.fromkeys(silent, check.waited_s)
 
-    def read_back(self, load: LoadSpec, most_s: float = final_reads.MOST_S) -> None:
+    def read_back(self, load: LoadSpec, most_s: float = final_reads.MAX_S) -> None:
         """Make the final reads of a load's workload through every voter. They are added to the history."""
         topology = self.cluster.topology
         self.facts.final_reads = final_reads.read_back(

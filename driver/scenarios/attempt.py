@@ -29,7 +29,7 @@ from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 
 ATTEMPT_S = 300.0
 """How long one attempt may take before it is ended: *could not be set up*."""
-_MOST_SERVERS = 8
+_MAX_SERVERS = 8
 """The number of additional servers that the steps of a scenario may name."""
 
 
@@ -82,7 +82,7 @@ class Attempt(Trial):
         play = partial(launcher.call_in_sandbox, partial(self.play, request), self.time_limit_s, _preload_modules)
         result = play()
         # The steps may need further servers. Install each that the attempt misses, and start over.
-        for _ in range(_MOST_SERVERS):
+        for _ in range(_MAX_SERVERS):
             if not result.get("missing"):
                 break
             resolve(result["missing"])

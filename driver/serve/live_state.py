@@ -33,7 +33,7 @@ from raftmon.setup.topology import Link
 from raftmon.setup.util.events import LIVE_PAGE, NodeKilled, NodeStarted, RuleSignalled, RunEnded, Status, WorkloadBegan
 from raftmon.setup.util.run_log import Halt, RunLog
 
-_MOST_PLANNED = 3
+_MAX_PLANNED = 3
 
 
 class RunStage(StrEnum):
@@ -264,5 +264,5 @@ def _list_faults(
             yield {"name": fault.name, "text": fault.sentence, "is_active": True}
 
     later = sorted((fault for fault in planned if fault.start_s > at_s), key=lambda fault: fault.start_s)
-    for each in later[:_MOST_PLANNED]:
+    for each in later[:_MAX_PLANNED]:
         yield {"name": each.name, "text": f"begins in {each.start_s - at_s:.0f} s", "is_active": False}

@@ -11,7 +11,7 @@ from pathlib import Path
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.location import SHARED_MEMORY_FILE
 
-_MOST_PAGES = 8  # that of a long run has a few MB
+_MAX_PAGES = 8  # that of a long run has a few MB
 _IGNORED = frozenset({"report.html", SHARED_MEMORY_FILE})
 
 PageMaker = Callable[[Recording], str]
@@ -39,7 +39,7 @@ class PageCache:
         with self._lock:
             self._pages[key] = page
             self._pages.move_to_end(key)
-            if len(self._pages) > _MOST_PAGES:
+            if len(self._pages) > _MAX_PAGES:
                 self._pages.popitem(last=False)
         return page
 

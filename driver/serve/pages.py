@@ -221,7 +221,7 @@ def exploration_page(name: str, explorations: Sequence[Sequence[CurvePoint]]) ->
     )
 
 
-MOST_RUNS = 2000
+MAX_RUNS = 2000
 _WITHOUT_RESULTS = "the run has no results: it broke off, or is being checked"
 _FOLDER_TIME = "%Y%m%dT%H%M%S.%fZ"
 
@@ -241,7 +241,7 @@ class _Outcome(NamedTuple):
 def render_run_list(runs: Sequence[Mapping[str, Any]], where: str, error: str | None) -> str:
     """Return the page with the newest of some rows of ``select_runs``, a filter by expression and a search box."""
     rows = []
-    for run in reversed(runs[-MOST_RUNS:]):
+    for run in reversed(runs[-MAX_RUNS:]):
         time = str(run["time"])
         with contextlib.suppress(ValueError):  # another name
             time = datetime.strptime(time, _FOLDER_TIME).strftime(SHOWN_TIME)
@@ -257,7 +257,7 @@ def render_run_list(runs: Sequence[Mapping[str, Any]], where: str, error: str | 
     return render("serve/web/runs.html", runs=rows, where=where, error=error, total=len(runs))
 
 
-@functools.lru_cache(maxsize=MOST_RUNS)
+@functools.lru_cache(maxsize=MAX_RUNS)
 def _read_outcome(path: Path, _modified_ns: int) -> _Outcome:
     recording = Recording.open(path)
     if recording.folder.outward_link is not None:

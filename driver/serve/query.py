@@ -23,8 +23,8 @@ from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.limits import limit_memory
 from raftmon.setup.process.python_child import end_with_parent, module_command
 
-MOST_CAMPAIGNS = 500
-MOST_TRIALS = 20_000
+MAX_CAMPAIGNS = 500
+MAX_TRIALS = 20_000
 
 
 class CurvePoint(NamedTuple):
@@ -55,7 +55,7 @@ def campaigns(store: Path) -> list[Campaign]:
                 path = folder / name
                 if not folder.is_symlink() and path.is_file() and not path.is_symlink():
                     stored.append(Campaign(folder.name, kind, path.stat().st_mtime))
-    return sorted(stored, key=lambda campaign: -campaign.changed_s)[:MOST_CAMPAIGNS]
+    return sorted(stored, key=lambda campaign: -campaign.changed_s)[:MAX_CAMPAIGNS]
 
 
 def sweep_rows(folder: Path) -> tuple[list[dict[str, Any]], int]:
@@ -64,7 +64,7 @@ def sweep_rows(folder: Path) -> tuple[list[dict[str, Any]], int]:
     try:
         with contextlib.closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=ro", uri=True, timeout=1.0)) as ledger:
             ledger.row_factory = sqlite3.Row
-            rows = ledger.execute(f"SELECT * FROM runs ORDER BY number LIMIT {MOST_TRIALS}")
+            rows = ledger.execute(f"SELECT * FROM runs ORDER BY number LIMIT {MAX_TRIALS}")
             return [dict(row) for row in rows], ledger.execute("SELECT COUNT(*) FROM runs").fetchone()[0]
     except sqlite3.Error as error:
         raise InputError(f"{path} cannot be read ({error})") from error
@@ -75,7 +75,7 @@ def explorations(folder: Path) -> list[list[CurvePoint]]:
     groups: list[list[CurvePoint]] = []
     try:
         with (folder / "curve.csv").open(newline="", encoding="utf-8", errors="replace") as file:
-            for row in islice(csv.reader(file), MOST_TRIALS + 1):
+            for row in islice(csv.reader(file), MAX_TRIALS + 1):
                 with contextlib.suppress(ValueError):  # the heading, and a torn last line
                     number, seconds, states, new_states, failing, schedule, *_ = row
                     trial = CurvePoint(int(number), float(seconds), int(states), int(new_states), failing, schedule)
@@ -88,13 +88,13 @@ def explorations(folder: Path) -> list[list[CurvePoint]]:
     return groups
 
 
-MOST_ROWS = 1000
-MOST_S = 5.0
+MAX_ROWS = 1000
+MAX_S = 5.0
 _READING_S = 60.0
-_MOST_BYTES = 256 << 20
+_MAX_BYTES = 256 << 20
 _ALLOWED = {sqlite3.SQLITE_SELECT, sqlite3.SQLITE_READ, sqlite3.SQLITE_FUNCTION, sqlite3.SQLITE_RECURSIVE}
 _REFUSED_FUNCTIONS = {"load_extension", "readfile", "writefile", "edit", "fts3_tokenizer"}
-_MOST_TEXT = 500
+_MAX_TEXT = 500
 
 
 class QueryResult(NamedTuple):
@@ -111,13 +111,13 @@ def ask(rows: RunRows, sql: str) -> QueryResult:
     The query runs in its own process, because a function of SQLite cannot be interrupted. Raises InputError if the text
     is not a valid SELECT, or if it takes more than 5 s or 256 MB.
     """
-    request = orjson.dumps({"run": str(rows.recording.folder.path), "sql": sql, "most_s": MOST_S})
+    request = orjson.dumps({"run": str(rows.recording.folder.path), "sql": sql, "most_s": MAX_S})
     try:
         process = subprocess.run(
             module_command(__name__),
             input=request,
             capture_output=True,
-            timeout=_READING_S + MOST_S,
+            timeout=_READING_S + MAX_S,
             check=False,
             preexec_fn=end_with_parent,
         )
@@ -125,9 +125,9 @@ def ask(rows: RunRows, sql: str) -> QueryResult:
         raise InputError(f"the run's history cannot be read within {_READING_S:g} s") from error
 
     if process.returncode == -signal.SIGALRM:
-        raise _refusal(f"it took longer than {MOST_S:g} s")
+        raise _refusal(f"it took longer than {MAX_S:g} s")
     if process.returncode < 0 or b"MemoryError" in process.stderr:
-        raise _refusal(f"it took more than {_MOST_BYTES >> 20} MB")
+        raise _refusal(f"it took more than {_MAX_BYTES >> 20} MB")
     if process.returncode:
         raise RaftmonError(f"the query could not be run: {process.stderr.decode(errors='replace')[-400:]}")
 
@@ -162,21 +162,21 @@ def _execute(rows: RunRows, sql: str, most_s: float) -> QueryResult:
         connection.commit()
 
         connection.set_authorizer(_authorize)
-        limit_memory(_MOST_BYTES)
+        limit_memory(_MAX_BYTES)
         signal.setitimer(signal.ITIMER_REAL, most_s)  # ends the process
         try:
             cursor = connection.execute(sql)
             # One row beyond the limit shows whether there are more.
-            selected = [tuple(map(_format_value, row)) for row in islice(cursor, MOST_ROWS + 1)]
+            selected = [tuple(map(_format_value, row)) for row in islice(cursor, MAX_ROWS + 1)]
         except MemoryError as error:
-            raise _refusal(f"it took more than {_MOST_BYTES >> 20} MB") from error
+            raise _refusal(f"it took more than {_MAX_BYTES >> 20} MB") from error
         except (sqlite3.Error, sqlite3.Warning, ValueError) as error:
             raise _refusal(str(error)) from error
         finally:
             signal.setitimer(signal.ITIMER_REAL, 0)
 
     columns = [name for name, *_ in cursor.description or ()]
-    return QueryResult(columns, selected[:MOST_ROWS], more=len(selected) > MOST_ROWS)
+    return QueryResult(columns, selected[:MAX_ROWS], more=len(selected) > MAX_ROWS)
 
 
 def _authorize(action: int, first: str | None, second: str | None, _database: str | None, _trigger: str | None) -> int:
@@ -189,7 +189,7 @@ def _authorize(action: int, first: str | None, second: str | None, _database: st
 def _format_value(value: Any) -> Any:
     if isinstance(value, bytes):
         value = value.hex()
-    return value[:_MOST_TEXT] if isinstance(value, str) else value
+    return value[:_MAX_TEXT] if isinstance(value, str) else value
 
 
 if __name__ == "__main__":

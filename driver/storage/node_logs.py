@@ -20,7 +20,7 @@ from raftmon.setup.process.node import MAIN_LOG, START_MARKER
 from raftmon.setup.util.events import ClockShifted, MonitorStarted, NodeDied, NodeStarted
 from raftmon.setup.util.numeric_order import sort_numerically
 
-_MOST_BYTES = 64_000_000  # of one file
+_MAX_BYTES = 64_000_000  # of one file
 _AFTER_LAST_EVENT_NS = 120 * SECOND_NS  # the nodes outlive the last event of a test, or of a run that was aborted
 _FIRST_EVENTS = 10
 _START = re.compile(rf"{START_MARKER}\d+ of \S+: .*")
@@ -120,14 +120,14 @@ class NodeLogs:
     def _read_bytes(self, path: Path) -> bytes:
         try:
             with path.open("rb") as file:
-                content = file.read(_MOST_BYTES)
+                content = file.read(_MAX_BYTES)
         except OSError as error:
             self._warn(path, f"cannot be read ({error.strerror})")
             return b""
         if b"\0" in content and not content.startswith(START_MARKER.encode()):
             return b""  # a server's data, such as its Raft log
-        if len(content) == _MOST_BYTES:
-            self._warn(path, f"only the first {_MOST_BYTES // 10**6} MB were read")
+        if len(content) == _MAX_BYTES:
+            self._warn(path, f"only the first {_MAX_BYTES // 10**6} MB were read")
         return content
 
 

@@ -19,7 +19,7 @@ from raftmon.setup.util.secret_rule import replace_secrets
 from raftmon.setup.util.secret_variables import replace_references
 
 _HIDDEN = "…"
-_MOST_ITEMS = 4
+_MAX_ITEMS = 4
 _LONGEST_SETTING = 80
 
 
@@ -27,7 +27,7 @@ def list_settings(options: Mapping[str, Any], flags: Iterable[str]) -> Iterator[
     """Yield ``NAME=VALUE`` for each option, and each flag with its value. ``…`` replaces a secret."""
     for name, value in mask_secrets(options).items():
         setting = format_system_option(name, value)
-        if isinstance(value, list | tuple) and len(value) > _MOST_ITEMS:
+        if isinstance(value, list | tuple) and len(value) > _MAX_ITEMS:
             yield f"{name}=[{len(value)} items]"
         elif name not in ("server", "lie_seed") and setting not in ("environment=[]", "tls=off"):  # raftmon adds these
             yield _shorten(setting)

@@ -24,7 +24,7 @@ from raftmon.setup.util.waiting import attempt, until
 
 _WRITE_S = 1.0
 _ELECTION_TIMEOUTS = 4
-_LEAST_WAIT_S = 5.0
+_MIN_WAIT_S = 5.0
 _MISSED_WRITES = 4
 _BETWEEN_WRITES_S = 0.3
 
@@ -34,7 +34,7 @@ def provoke_messages(cluster: Cluster) -> None:
 
     The paused node then responds to several appends at once, which shows whether its responses can be told apart.
     """
-    leader = until(cluster.leader, _LEAST_WAIT_S)
+    leader = until(cluster.leader, _MIN_WAIT_S)
     others = [node for node in cluster.topology.nodes if node.name != leader]
     if not leader or len(others) < 2:
         return
@@ -46,7 +46,7 @@ def provoke_messages(cluster: Cluster) -> None:
                 client.stay_at_node()
             return attempt(lambda: client.write(f"{KEY_PREFIX}leader", 0))[1] is None
 
-    wait_s = max(_LEAST_WAIT_S, _ELECTION_TIMEOUTS * traits_of(cluster.adapter).election_timeout_s[1])
+    wait_s = max(_MIN_WAIT_S, _ELECTION_TIMEOUTS * traits_of(cluster.adapter).election_timeout_s[1])
     cluster.pause(leader)
     try:
         until(lambda: any(map(write, others)) and cluster.leader() not in (leader, None), wait_s)

@@ -46,7 +46,7 @@ SCRIPTS = {
     "raft": "raft",
 }
 JOBS_PER_CPU = 3
-MOST_DEFAULT_JOBS = 8
+MAX_DEFAULT_JOBS = 8
 _BYTES_PER_JOB = 1 << 30
 _FOLDER = Path(scripts.__file__).parent
 _ISOLATION = ("-p", "no:cacheprovider", "--import-mode=importlib", f"--confcutdir={_FOLDER}", "-o", "addopts=")
@@ -239,7 +239,7 @@ def _check_config(config: ScriptConfig) -> Adapter:
 
 def _choose_jobs() -> str:
     """Return how many clusters this machine runs well at a time, and how many while its CPUs are idle, as ``6-12``."""
-    jobs = min(JOBS_PER_CPU * len(os.sched_getaffinity(0)), MOST_DEFAULT_JOBS)
+    jobs = min(JOBS_PER_CPU * len(os.sched_getaffinity(0)), MAX_DEFAULT_JOBS)
     most_jobs = jobs if has_cpu_quota() else 2 * jobs  # a throttled container sees its host's idle CPUs
     if (free_bytes := free_memory()) is not None:
         most_jobs = max(1, min(most_jobs, free_bytes // _BYTES_PER_JOB))

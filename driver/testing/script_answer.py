@@ -27,8 +27,8 @@ from raftmon.driver.testing.start import choose_adapter
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.shell_commands import format_command
 
-_MOST_TITLES = 3
-_MOST_FAILURES = 10
+_MAX_TITLES = 3
+_MAX_FAILURES = 10
 _HINT_FOR_ADAPTERS = re.compile(r" \((?:trait|capability|hook|key) [^()]*\)$")
 
 Summaries = Mapping[pytest.Item, Summary]
@@ -78,7 +78,7 @@ def format_answer(summaries: Summaries, server: TestedServer, *, is_selection: b
 
 
 def _name_tests(tests: Sequence[pytest.Item]) -> str:
-    if len(tests) <= _MOST_TITLES:
+    if len(tests) <= _MAX_TITLES:
         return ", ".join(map(title_of, tests))
     return f"{counted(len(tests), 'test')} of {enumerated(list(dict.fromkeys(map(script_of, tests))))}"
 
@@ -151,13 +151,13 @@ def _format_failures(summaries: Summaries) -> Iterator[str]:
 
     if repeats:
         yield f"{counted(len(repeats), 'failure')}:"
-    for test, count in list(repeats.items())[:_MOST_FAILURES]:
+    for test, count in list(repeats.items())[:_MAX_FAILURES]:
         summary = summaries[test]
         names_itself = any(not sighting.bug and sighting.feature for sighting in summary.sightings)
         text = _first_line(summary) if names_itself else f"{title_of(test)}: {_first_line(summary)}"
         yield f"  {text}" + (f" (also in {counted(count, 'test')} with events)" if count else "")
-    if len(repeats) > _MOST_FAILURES:
-        yield f"  and {len(repeats) - _MOST_FAILURES} more"
+    if len(repeats) > _MAX_FAILURES:
+        yield f"  and {len(repeats) - _MAX_FAILURES} more"
 
 
 def _list_settings(options: Mapping[str, Any]) -> dict[str, object]:

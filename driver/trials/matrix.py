@@ -23,7 +23,7 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import FILE_SUFFIXES
 from raftmon.setup.util.file_names import has_suffix
 
-MOST_CELLS = 100_000
+MAX_CELLS = 100_000
 LISTS = ("systems", "workloads", "faults", "topologies", "nodes")
 
 
@@ -131,8 +131,8 @@ class Matrix(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             force_setattr(self, "options", tuple(hide_in_command(self.options, asked_system(system).name)))
 
         check_count("--repeat", self.repeat)
-        if self.count > MOST_CELLS:
-            raise InputError(f"that is a sweep of {self.count:,} runs: at most {MOST_CELLS:,} at once")
+        if self.count > MAX_CELLS:
+            raise InputError(f"that is a sweep of {self.count:,} runs: at most {MAX_CELLS:,} at once")
 
     @property
     def count(self) -> int:

@@ -118,7 +118,7 @@ def _redelivery_fields(client: Any) -> dict[str, bool]:
 
 
 _LAST_RECORD = "the last of {}"
-_MOST_AT_ONCE = 100_000
+_MAX_AT_ONCE = 100_000
 _WHOLE = "whole"
 
 
@@ -219,7 +219,7 @@ def _poll_whole_log(client: Any, log: str) -> list[Any]:
     records_so_far: list[Any] = []
     client.seek(log, 0)
     try:
-        while len(records_so_far) < _MOST_AT_ONCE and (records := client.poll(log)):
+        while len(records_so_far) < _MAX_AT_ONCE and (records := client.poll(log)):
             records_so_far += records
     except Exception:
         client.seek(log, 0)

@@ -22,8 +22,8 @@ from raftmon.monitor.raft.database.store import KEPT_VALUE
 from raftmon.monitor.raft.message import Entry, LoggedOperation, restore_key
 from raftmon.monitor.rules.message_view import with_text_bytes
 
-_MOST_PACKETS = 256  # whose messages wait for their rows
-_MOST_REMEMBERED = 1 << 16  # entries
+_MAX_PACKETS = 256  # whose messages wait for their rows
+_MAX_REMEMBERED = 1 << 16  # entries
 _CONTENT = f"value_size > {KEPT_VALUE}, operation, key, value, request_id, detail"
 _OF_MESSAGE = f"SELECT position, {_CONTENT} FROM entries WHERE message = ? ORDER BY position, part"
 _OF_RUN = f"SELECT entry, {_CONTENT} FROM distinct_entries WHERE entry BETWEEN ? AND ? ORDER BY entry, part"
@@ -44,9 +44,9 @@ class RecordedEntries:
         self.incomplete = 0
         self._database = database
         self._packets = _DecodedPackets(capture, codecs)
-        self._restore = lru_cache(_MOST_REMEMBERED)(_restore_operation)  # every follower gets the same entries
+        self._restore = lru_cache(_MAX_REMEMBERED)(_restore_operation)  # every follower gets the same entries
         self._has_runs = bool(database.execute("SELECT 1 FROM sqlite_master WHERE name = 'entry_runs'").fetchone())
-        self._recall_run = lru_cache(_MOST_REMEMBERED // RUN_ALIGNMENT)(partial(self._select, _OF_RUN))
+        self._recall_run = lru_cache(_MAX_REMEMBERED // RUN_ALIGNMENT)(partial(self._select, _OF_RUN))
 
     def read_operations(self, message: sqlite3.Row) -> list[LoggedOperation]:
         """Return the operations in a row of ``messages``. Call it for each row that has entries, in their order."""
@@ -85,7 +85,7 @@ class _DecodedPackets:
         ordinal = self._counts.get(packet, 0)
         self._counts[packet] = ordinal + 1
         self._last_counted = max(self._last_counted, packet)
-        if len(self._counts) > _MOST_PACKETS:
+        if len(self._counts) > _MAX_PACKETS:
             self._counts.popitem(last=False)
         return ordinal
 
@@ -105,7 +105,7 @@ class _DecodedPackets:
             for message in decoder.add_captured(packet):
                 if message.entries:
                     self._entries.setdefault(message.last_packet, []).append(message.entries)
-            while len(self._entries) > _MOST_PACKETS:
+            while len(self._entries) > _MAX_PACKETS:
                 self._entries.popitem(last=False)
             yield packet.number
 

@@ -31,8 +31,8 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.topology import MTU, Link
 from raftmon.setup.util.numeric_order import sort_numerically
 
-_MOST_FLOWS = 4096
-_LEAST_MTU = 576  # RFC 791. It leaves room for a payload, whatever a SYN claims
+_MAX_FLOWS = 4096
+_MIN_MTU = 576  # RFC 791. It leaves room for a payload, whatever a SYN claims
 
 
 class RecordedTraffic:
@@ -115,7 +115,7 @@ class RecordedTraffic:
 
         if view.syn and (syn := parse(packet.data)) is not None and syn.mss:
             self._announced_mtus[link] = syn.mss + view.payload_offset - len(syn.options)
-        mtu = _LEAST_MTU if len(packet.data) <= _LEAST_MTU else self._find_mtu(link)
+        mtu = _MIN_MTU if len(packet.data) <= _MIN_MTU else self._find_mtu(link)
         time_ns = packet.time_ns - self._wall_offset_ns - self.start_ns
         for data in cut_segment(packet.data, mtu):
             yield Sample(link, time_ns, data, packet.number)
@@ -125,14 +125,14 @@ class RecordedTraffic:
         target = self._find_host(view.target_address, view.target_port)
         if source is None or target is None or source == target:
             return None
-        if len(self._links_of_flows) >= _MOST_FLOWS:
+        if len(self._links_of_flows) >= _MAX_FLOWS:
             self._links_of_flows.clear()
         link = self._links_of_flows[view.flow] = Link(source, target)
         return link
 
     def _find_mtu(self, link: Link) -> int:
         mtu = min(self._announced_mtus.get(end, self._monitors_mtu) for end in (link, link.reverse))
-        return max(mtu, _LEAST_MTU)
+        return max(mtu, _MIN_MTU)
 
     def _read_message(self, row: sqlite3.Row, entries: RecordedEntries) -> Iterator[MessageSample]:
         """Yield a row of the table ``messages`` as a sample, unless its sender or receiver is unknown."""

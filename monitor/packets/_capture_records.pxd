@@ -6,7 +6,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 ctypedef const unsigned char *Text
 
 cdef int64_t MAX_PACKET
-cdef uint64_t _MOST_TICKS
+cdef uint64_t _MAX_TICKS
 
 @cython.locals(value=uint32_t)
 cdef uint64_t _u32(Text data, int64_t at, bint little) noexcept

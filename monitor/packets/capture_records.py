@@ -14,7 +14,7 @@ from raftmon.monitor.packets.link_layer import MAX_PACKET, CapturedPacket
 LINK_BYTES = {0: 4, 1: 14, 12: 0, 14: 0, 101: 0, 108: 4, 113: 16, 228: 0, 276: 20}
 """The number of bytes before the IP packet, by link type."""
 _TYPED = (14, 16)  # of these, the last two are an EtherType
-_MOST_TICKS = 0x7FFFFFFFFFFFFFFF
+_MAX_TICKS = 0x7FFFFFFFFFFFFFFF
 _make = tuple.__new__  # a quarter of the time that CapturedPacket(...) takes
 
 
@@ -100,7 +100,7 @@ def pcapng(
 
         skipped, tick_ns, name = interfaces[index]
         ticks = _u32(raw, offset + 12, little) << 32 | _u32(raw, offset + 16, little)
-        if not _is_plain(raw, offset + 28, size, skipped) or ticks > _MOST_TICKS // tick_ns:
+        if not _is_plain(raw, offset + 28, size, skipped) or ticks > _MAX_TICKS // tick_ns:
             break  # not TCP in IPv4, or the time would overflow
 
         number += 1

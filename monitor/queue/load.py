@@ -36,9 +36,9 @@ A busy etcd has then lost more than a third of its operations. With small values
 BOUND_WAIT_NS = 20_000_000
 """The median wait during a second from which the loop limits the cluster."""
 
-_LEAST_HANDLING = 0.25  # of a second; a loop that is busy only with copies of forwarded packets delays none
-_LEAST_MARKERS = 5  # for a median
-_LEAST_PERIODS = 2  # a single one is a burst, such as a snapshot, or a stall
+_MIN_HANDLING = 0.25  # of a second; a loop that is busy only with copies of forwarded packets delays none
+_MIN_MARKERS = 5  # for a median
+_MIN_PERIODS = 2  # a single one is a burst, such as a snapshot, or a stall
 _SHORTEST_PERIOD_NS = 500_000_000
 _LONGEST_PAUSE_NS = 1_500_000_000  # within one overload, so that a load near the bounds may miss them for a period
 _COSTLY_CODE = 0.4  # of the time for handling packets
@@ -162,8 +162,8 @@ class LoadMeter:
         if waits_ns:
             self._busy_most = max(self._busy_most, self._busy)
 
-        is_saturated = self._busy >= BOUND_BUSY and handling_ns >= _LEAST_HANDLING * span_ns
-        is_late = len(waits_ns) >= _LEAST_MARKERS and statistics.median(waits_ns) >= BOUND_WAIT_NS
+        is_saturated = self._busy >= BOUND_BUSY and handling_ns >= _MIN_HANDLING * span_ns
+        is_late = len(waits_ns) >= _MIN_MARKERS and statistics.median(waits_ns) >= BOUND_WAIT_NS
         if not is_saturated and not is_late:
             return
 
@@ -213,7 +213,7 @@ class LoadMeter:
 
     def summarize(self) -> LoadCounts:
         """Return the field ``load`` of ``monitor.json``."""
-        was_bottleneck = self._longest_overload.periods >= _LEAST_PERIODS
+        was_bottleneck = self._longest_overload.periods >= _MIN_PERIODS
         return LoadCounts(
             wait_ms=Percentiles(**self._waits_ns.summary(1e6)),
             busy=round(self._busy, 3),

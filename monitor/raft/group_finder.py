@@ -36,7 +36,7 @@ _SEND_GROUP = f'let the server send a field "group" (or add `group = "{ONE_GROUP
 _OMITTED = "0"  # many encoders leave out a field that is zero
 _NO_CLUE = ""  # no message has it, so its evidence is the past of any clue that appears later
 _UNNAMED = "no clue"  # the subject of a doubt about groups that no clue separates
-_LEAST_TURNS = 5  # a deposed leader may send a few more messages
+_MIN_TURNS = 5  # a deposed leader may send a few more messages
 _MAX_EARLY_MESSAGES = 20_000
 _MAX_EARLY_BYTES = 32 << 20
 _MAX_CLUES = 64
@@ -130,7 +130,7 @@ class _Evidence:
         own.turns[target] += other is not own
         # A value that only heartbeats have is no group.
         are_groups = (own.asked or own.entries) and (other.asked or other.entries)
-        if other is not own and own.turns[target] >= _LEAST_TURNS and are_groups:
+        if other is not own and own.turns[target] >= _MIN_TURNS and are_groups:
             self.rivals = (own, other)
             self.is_proven = self.is_proven or own.is_independent_of(other)
 
@@ -199,7 +199,7 @@ class _Interleaving:
             self._steps_back.clear()
         steps_back = self._steps_back[reigns]
         steps_back[source] += 1
-        alternating = {node for node, count in steps_back.items() if count >= _LEAST_TURNS}
+        alternating = {node for node, count in steps_back.items() if count >= _MIN_TURNS}
         return len(alternating) > 1 and {leader, last_leader} <= alternating
 
 

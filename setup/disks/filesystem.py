@@ -23,7 +23,7 @@ import mfusepy
 from raftmon.setup.disks.disk import Injector
 from raftmon.setup.disks.pages import GRAVEYARD, CutShare, DirtyFile, EntryJournal
 
-MOST_HELD_BYTES = 512 << 20
+MAX_HELD_BYTES = 512 << 20
 """Maximum memory for overwritten, unsynced data. Beyond it, the largest file is synced, as a kernel would do."""
 _FALLOC_FL_KEEP_SIZE = 1
 _STAT = ("st_atime_ns", "st_ctime_ns", "st_gid", "st_mode", "st_mtime_ns", "st_nlink", "st_size", "st_uid", "st_ino")
@@ -182,7 +182,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         if fcntl.fcntl(fh, fcntl.F_GETFL) & os.O_DSYNC:
             self.fsync(path, datasync=1, fh=fh)
         # The total memory for overwritten pages is checked only if this file has a large share of the limit.
-        if file.dirty.held_bytes > MOST_HELD_BYTES // 4:
+        if file.dirty.held_bytes > MAX_HELD_BYTES // 4:
             self._write_back()
         return written
 
@@ -478,7 +478,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
     def _write_back(self) -> None:
         """Keep memory bounded: the file with the most overwritten bytes is synced, as the kernel's flusher would."""
         with self._lock:
-            if sum(file.dirty.held_bytes for file in self._files.values()) <= MOST_HELD_BYTES:
+            if sum(file.dirty.held_bytes for file in self._files.values()) <= MAX_HELD_BYTES:
                 return
             file = max(self._files.values(), key=lambda candidate: candidate.dirty.held_bytes)
         with file.lock:

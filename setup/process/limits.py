@@ -40,7 +40,7 @@ START_S = 60.0
 STOP_GRACE_S = 30.0
 """How long a node may take to end after SIGTERM, as in Kubernetes. ``find_stop_grace_s`` adds to it."""
 _LONGEST_START_S = 3600.0
-_MOST_LOAD = 4.0
+_MAX_LOAD = 4.0
 
 
 def start_limit_s(asked_s: float, load: float | None = None) -> float:
@@ -50,7 +50,7 @@ def start_limit_s(asked_s: float, load: float | None = None) -> float:
 
     load = os.getloadavg()[0] if load is None else load
     load_per_cpu = load / (os.cpu_count() or 1)
-    return asked_s * min(_MOST_LOAD, max(1.0, load_per_cpu))
+    return asked_s * min(_MAX_LOAD, max(1.0, load_per_cpu))
 
 
 def check_start_timeout(seconds: float) -> None:

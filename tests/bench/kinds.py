@@ -16,7 +16,7 @@ from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.histories.synthetic import Behaviour, Deed, simulate
 from tests.support.register_deeds import register_deeds
 
-_MOST_INSIDE = 30  # values in a container, elements in a set
+_MAX_INSIDE = 30  # values in a container, elements in a set
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +87,7 @@ def _container(put: str, take: str, make: Callable[[], Callable[[random.Random],
         value_of = make()
 
         def behave(state: Any, rng: random.Random, process: int) -> Deed:
-            if len(state) < _MOST_INSIDE and rng.random() < 0.5:
+            if len(state) < _MAX_INSIDE and rng.random() < 0.5:
                 value = value_of(rng)
                 return Deed(put, value, tuple(sorted((*state, value))) if put == "insert" else (*state, value))
             if not state:
@@ -105,9 +105,9 @@ def _set(remove: float) -> Behaviour:
 
     def behave(state: Any, rng: random.Random, process: int) -> Deed:
         choice = rng.random()
-        if choice < 0.5 or (len(state) >= _MOST_INSIDE and not remove):
+        if choice < 0.5 or (len(state) >= _MAX_INSIDE and not remove):
             return Deed("read", sorted(state), state)
-        if state and (choice < 0.5 + remove or len(state) >= _MOST_INSIDE):
+        if state and (choice < 0.5 + remove or len(state) >= _MAX_INSIDE):
             value = rng.choice(sorted(state))
             return Deed("remove", value, state - {value})
         value = value_of(rng)

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.tiers import NEED_NAMESPACES
 
-_MOST_FILES = 8
+_MAX_FILES = 8
 
 
 def _get_reason(report) -> str:
@@ -41,7 +41,7 @@ def pytest_terminal_summary(terminalreporter):
     terminalreporter.section(f"could not run here: {len(skipped)}")
     for reason, files in sorted(files_by_reason.items(), key=lambda pair: -pair[1].total()):
         terminalreporter.line(textwrap.fill(f"{files.total():5}  {reason}", 79, subsequent_indent=" " * 7))
-        for path, count in files.most_common(_MOST_FILES):
+        for path, count in files.most_common(_MAX_FILES):
             terminalreporter.line(f"         {path} ({count})")
-        if len(files) > _MOST_FILES:
-            terminalreporter.line(f"         and {len(files) - _MOST_FILES} more files; ARGS=-rs names every test")
+        if len(files) > _MAX_FILES:
+            terminalreporter.line(f"         and {len(files) - _MAX_FILES} more files; ARGS=-rs names every test")

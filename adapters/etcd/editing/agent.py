@@ -44,7 +44,7 @@ _REREAD_S = 2.0  # between two readings of a capture that lacks a node
 _TIMEOUT_S = 2.0
 _SNAPSHOT_TIMEOUT_S = 60.0  # the node responds when the database is on its disk
 _PROPOSAL = bytes([8, KINDS.index("MsgProp")])  # the beginning of a raftpb.Message of this type
-_MOST_PROPOSALS = 100  # waiting for a leader; with more, the oldest is given up
+_MAX_PROPOSALS = 100  # waiting for a leader; with more, the oldest is given up
 __all__ = ["ETCD_PEER_PORT", "EtcdPeers", "PostAgent", "copy_message", "encode_message", "forged_message"]
 
 
@@ -249,7 +249,7 @@ class EtcdPeers:
         for finished in answered:
             self._proposals.remove(finished)
             finished.close()
-        if len(self._proposals) >= _MOST_PROPOSALS:
+        if len(self._proposals) >= _MAX_PROPOSALS:
             self._proposals.popleft().close()
 
         connection = self.connect(target)

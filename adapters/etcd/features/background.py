@@ -26,7 +26,7 @@ _TTL_S = 3600
 _KEYS_PER_LEASE = 4
 _REQUEST_S = 2.0
 _PAUSE_S = 0.5
-_MOST_HELD = 8
+_MAX_HELD = 8
 
 
 class WatchersAndLeases:
@@ -68,7 +68,7 @@ class WatchersAndLeases:
         for number, node in enumerate(itertools.cycle(self._nodes), 1):
             with contextlib.suppress(NotDone, EtcdRefused):
                 self._grant(node)
-                if len(self._held) > _MOST_HELD or number % (len(self._nodes) + 1) == 0:
+                if len(self._held) > _MAX_HELD or number % (len(self._nodes) + 1) == 0:
                     self._revoke(node, self._held.pop(0))
             if self._anomalies or self._stopped.wait(_PAUSE_S if number >= len(self._nodes) else 0):
                 return

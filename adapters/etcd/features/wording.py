@@ -7,7 +7,7 @@ from typing import Any
 
 from raftmon.driver.search.api.findings import fits, short
 
-_MOST_NAMED = 4
+_MAX_NAMED = 4
 _PROPERTIES = ("value", "create revision", "mod revision", "version", "lease")
 _ORDERS = {"down": "in descending order", "created": "sorted by creation", "changed": "sorted by last change"}
 
@@ -17,7 +17,7 @@ def name_keys(keys: Iterable[str]) -> str:
     names = sorted(keys)
     if len(names) == 1:
         return f"the key {names[0]}"
-    return f"{len(names)} keys ({', '.join(names[:_MOST_NAMED])}{', …' if len(names) > _MOST_NAMED else ''})"
+    return f"{len(names)} keys ({', '.join(names[:_MAX_NAMED])}{', …' if len(names) > _MAX_NAMED else ''})"
 
 
 def name_revisions(revisions: Collection[int]) -> str:

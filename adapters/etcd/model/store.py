@@ -21,7 +21,7 @@ from raftmon.adapters.etcd.model.operations import (
 from raftmon.adapters.etcd.model.outcome import Condition, Expected, Refused
 from raftmon.adapters.etcd.semantics import Keys, apply_request, is_in_range
 
-MOST_TTL_S = 9_000_000_000
+MAX_TTL_S = 9_000_000_000
 COMPACTED = "required revision has been compacted"
 _EXTENSION_S = 60
 """How much a new leader may add to a lease."""
@@ -136,7 +136,7 @@ class Store:
 
     def grant(self, request: Any, response: Any) -> Expected:
         """LeaseGrant creates a lease. Without an ID in the request, the server chooses one."""
-        if request.TTL > MOST_TTL_S:
+        if request.TTL > MAX_TTL_S:
             raise Refused("too large lease TTL")
         if request.ID in self.leases:
             raise Refused("lease already exists")

@@ -10,7 +10,7 @@ from __future__ import annotations
 import itertools
 from typing import Any
 
-from raftmon.adapters.etcd.model.store import MOST_TTL_S
+from raftmon.adapters.etcd.model.store import MAX_TTL_S
 from raftmon.adapters.etcd.scripts.sender import LEASE_S, Sender
 
 _ALL: dict[str, Any] = {"key": "a", "range_end": "\xff\xff"}
@@ -208,8 +208,8 @@ def send_leases(send: Sender) -> None:
     negative = send.lease + 2 if send.session.judge.has_bug("etcd-12535") else -send.lease
     send("LeaseGrant", TTL=LEASE_S)
     send("LeaseGrant", ID=send.lease, TTL=2 * LEASE_S)
-    send("LeaseGrant", ID=other, TTL=MOST_TTL_S + 1)
-    send("LeaseGrant", ID=other, TTL=MOST_TTL_S)
+    send("LeaseGrant", ID=other, TTL=MAX_TTL_S + 1)
+    send("LeaseGrant", ID=other, TTL=MAX_TTL_S)
     send("LeaseGrant", ID=negative, TTL=LEASE_S)
     send("Txn", success=[_put(key, lease=negative) for key in "gfed"])
     send("Put", key="d", lease=other)

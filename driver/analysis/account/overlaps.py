@@ -14,7 +14,7 @@ from raftmon.setup.util.run_log import RunLog
 
 _SILENCE_NS = 1_000_000_000
 """A leader that sends nothing for this long does not act as one."""
-_LEAST_NS = 500_000_000
+_MIN_NS = 500_000_000
 """The shortest overlap to report. A new leader begins before the old one has learned about it."""
 QUERY_NS = 900_000_000
 """From one query of the nodes' status to the next: a pause of 0.5 s, and up to 0.4 s for their responses."""
@@ -75,6 +75,6 @@ def _find_overlaps(reigns: Iterable[_Reign], group: str, witness: str) -> Iterat
             if other.start_ns >= reign.stop_ns:
                 break
             stop_ns = min(reign.stop_ns, other.stop_ns)
-            if reign.node != other.node and stop_ns - other.start_ns >= _LEAST_NS:
+            if reign.node != other.node and stop_ns - other.start_ns >= _MIN_NS:
                 terms = reign.term, other.term
                 yield LeaderOverlap((reign.node, other.node), terms, group, other.start_ns, stop_ns, witness)

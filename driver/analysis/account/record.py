@@ -24,7 +24,7 @@ MOMENT_NS = 100_000_000
 """Bounds that are closer than this are stated as one time."""
 TRIPS_PER_CALL = 10
 """Over links, in a healthy cluster. A follower's read takes six, and four more if it waits for the read before it."""
-_LEAST_VACANCY_NS = 500_000_000
+_MIN_VACANCY_NS = 500_000_000
 _CLOCKS_NS = 1_000_000  # between the capture's times and those of the rules
 
 
@@ -248,7 +248,7 @@ class RaftAccount:
         A group that is stuck is never the busiest. Every group lacks a leader for a moment when it is created or moved.
         """
         longest = max([self, *self.others], key=lambda raft: raft.measure_vacancy_ns(since_ns, until_ns))
-        return longest if longest.measure_vacancy_ns(since_ns, until_ns) >= _LEAST_VACANCY_NS else None
+        return longest if longest.measure_vacancy_ns(since_ns, until_ns) >= _MIN_VACANCY_NS else None
 
     def select_group(self, group: str) -> RaftAccount:
         """Return the account of one of ``others``, or else this one."""

@@ -50,9 +50,9 @@ from raftmon.monitor.raft.violations import INVARIANTS
 from raftmon.setup.util.events import MessageRedelivered, NodeDataChanged
 from raftmon.setup.util.run_log import RunLog
 
-MOST_OPERATIONS = 12
-_MOST_ENTRIES = 50
-_MOST_READ = 2000
+MAX_OPERATIONS = 12
+_MAX_ENTRIES = 50
+_MAX_READ = 2000
 _APPLY_NS = 50_000_000  # a node may answer its client this long before it answers the append
 _STORES_DIFFER = ("hash-differs", "revision-differs")  # the other anomalies of stores concern a single node
 _MAY_ANSWER_APPEND = """EXISTS (
@@ -100,7 +100,7 @@ def collect(
     violations = result.details.get("violations")
     violation = violations[0] if violations else {}
     rule = violation.get("invariant")
-    group, operations = _find_group(wire, involved[:MOST_OPERATIONS])
+    group, operations = _find_group(wire, involved[:MAX_OPERATIONS])
     shard = ""
     if wire is not None and is_sharded(wire):
         if violation:
@@ -376,8 +376,8 @@ class RecordedGroup(NamedTuple):
             WHERE grp = ?1 AND kind = 'MsgAppResp' AND NOT reject AND target = ?2 AND log_index > 0 LIMIT 1
         """
         is_doubted = "commit_majority" in list_doubted(meta)
-        of_key = self.of_key(operation.key, operation.call_ns, _MOST_READ)
-        for row in select_with_value(of_key, operation.key, value)[:_MOST_ENTRIES]:
+        of_key = self.of_key(operation.key, operation.call_ns, _MAX_READ)
+        for row in select_with_value(of_key, operation.key, value)[:_MAX_ENTRIES]:
             index = row["log_index"]
             leader = row["source"]
             sent_ns = row["time_ns"]

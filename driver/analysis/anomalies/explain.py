@@ -38,7 +38,7 @@ from raftmon.driver.storage.rule_faults import format_rule_count
 from raftmon.driver.storage.rule_owners import is_fault_rule
 from raftmon.monitor.stored_counters import Counters
 
-_MOST_PAIRS = 3
+_MAX_PAIRS = 3
 _NO_SETTINGS = StoredSettings()
 
 
@@ -55,7 +55,7 @@ def explain(evidence: AnomalyEvidence, settings: Settings = _NO_SETTINGS) -> Exp
         wire.append(f"{evidence.rule}: {evidence.broken}")
         wire += messages
     wire += evidence.copies
-    wire += [overlap.sentence(evidence.zero_ns) for overlap in evidence.together[:_MOST_PAIRS]]
+    wire += [overlap.sentence(evidence.zero_ns) for overlap in evidence.together[:_MAX_PAIRS]]
 
     nodes = [f"{node} holds {words}" for node, words in evidence.stores.items()]
     nodes += [_restart_line(evidence, restart) for restart in evidence.restarts]

@@ -18,7 +18,7 @@ from raftmon.monitor.packets.headers import IPV4_PAIR_BYTES
 from raftmon.monitor.packets.tcp_table import Segment
 from raftmon.monitor.packets.view import FIN, RST, SYN
 
-_LEAST_NS = OUTAGE_MS * 1e6
+_MIN_NS = OUTAGE_MS * 1e6
 _IPV4_KEY_BYTES = IPV4_PAIR_BYTES + 4  # with both ports
 
 _Connection = tuple[bytes, bytes]
@@ -103,7 +103,7 @@ class WaitFinder:
 
     def _acknowledge(self, host: _ClientHost, connection: _Connection, time_ns: int) -> None:
         """End an attempt to which the server's kernel has responded. If that took long, the host has waited."""
-        if time_ns - host.attempts[connection] >= _LEAST_NS:
+        if time_ns - host.attempts[connection] >= _MIN_NS:
             self._record_wait(host, time_ns, at_least=False)
             host.attempts.clear()
         else:
@@ -111,7 +111,7 @@ class WaitFinder:
 
     def _record_wait(self, host: _ClientHost, stop_ns: int, *, at_least: bool) -> None:
         start_ns = min(host.attempts.values(), default=stop_ns)
-        overdue_before_ns = stop_ns - _LEAST_NS
+        overdue_before_ns = stop_ns - _MIN_NS
         if host.has_working_connection(overdue_before_ns):
             stuck = host.attempts.keys() - host.fresh
             start_ns = min((host.attempts[connection] for connection in stuck), default=stop_ns)
@@ -119,7 +119,7 @@ class WaitFinder:
             return
 
         were_others_served = any(
-            other.last_reply_ns > start_ns + _LEAST_NS or other.has_working_connection(overdue_before_ns)
+            other.last_reply_ns > start_ns + _MIN_NS or other.has_working_connection(overdue_before_ns)
             for other in self._hosts.values()
         )
         self._waits.append(

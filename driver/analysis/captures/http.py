@@ -13,7 +13,7 @@ from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.http import Request, Response, body_taps, unpacked
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
-_MOST_WAITING = 64
+_MAX_WAITING = 64
 _UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError, RecursionError)
 
 
@@ -83,7 +83,7 @@ class HttpConversation(TappedConversation):
         exchange = HttpExchange(head.method, path, parameters, body, head.headers, self.capture.time_ns(last_packet))
 
         self._pending.append(_PendingRequest(head, exchange, last_packet))
-        if len(self._pending) > _MOST_WAITING:
+        if len(self._pending) > _MAX_WAITING:
             self._give_up_oldest()
 
     def _pair_response(self, head: Response, body: bytes, first_packet: Any) -> None:

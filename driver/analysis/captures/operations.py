@@ -50,9 +50,9 @@ _AFTER_SYNC: dict[str, Any] = {AFTER_SYNC: True}
 _SOMETHING = "(a value that was not read)"
 _EXPLAINER = "an expiry, or a request with an uncertain effect"
 _SHARED_VALUES = 3  # that were written through one server and read through another
-_MOST_UNANSWERED = 100_000  # broad effects that a live check keeps
+_MAX_UNANSWERED = 100_000  # broad effects that a live check keeps
 _new_tuple = tuple.__new__  # faster than the constructor of a named tuple
-_MOST_NAMES = 100  # of requests that are not understood
+_MAX_NAMES = 100  # of requests that are not understood
 
 
 def _select_recent(rows: Sequence[OperationRow], before_ns: int) -> tuple[list[OperationRow], list[OperationRow]]:
@@ -337,7 +337,7 @@ class Observed:
 
     def count_unknown(self, name: str) -> None:
         """Count a request with an unknown effect for the verdict."""
-        has_room = name in self.not_understood or len(self.not_understood) < _MOST_NAMES
+        has_room = name in self.not_understood or len(self.not_understood) < _MAX_NAMES
         self.not_understood[name if has_room else "others"] += 1
 
     def add_broad(self, client: int, effect: BroadEffect, call_ns: int, end_ns: int, outcome: int = OK) -> TimedEffect:
@@ -432,7 +432,7 @@ class Observed:
         """Forget the effects that ended before ``before_ns``. Any key may have an expiry from before a capture."""
         unanswered = [timed for timed in self._effects if timed.end_ns == NEVER]
         answered = [timed for timed in self._effects if before_ns <= timed.end_ns < NEVER]
-        if len(unanswered) > _MOST_UNANSWERED:  # one effect per protocol covers them all
+        if len(unanswered) > _MAX_UNANSWERED:  # one effect per protocol covers them all
             clients = {self._data_sets[timed.client].protocol: timed.client for timed in unanswered}
             anything = BroadEffect(Impact.RENUMBERS, ALL_KEYS, all_spaces=True)
             unanswered = [TimedEffect(client, anything, before_ns) for client in clients.values()]

@@ -94,7 +94,7 @@ def _segments(path: Path) -> Iterator[tuple[int, bytes, int]]:
 
 _SEQUENCE_MASK = 0xFFFFFFFF
 _HALF_SEQUENCE_SPACE = 0x80000000
-_MOST_BEGUN = 10_000  # connections that are compared with new ones
+_MAX_BEGUN = 10_000  # connections that are compared with new ones
 _IDENTIFYING_BYTES = 8  # bytes that identify the protocol of a new connection
 
 Mark = tuple[int, int, CapturedPacket]
@@ -177,7 +177,7 @@ class CapturedTraffic:
 
         # NAT changes addresses and ports, but not sequence numbers.
         first = self._first_segments.setdefault((segment.seq, segment.ack), connection)
-        if len(self._first_segments) > _MOST_BEGUN:
+        if len(self._first_segments) > _MAX_BEGUN:
             oldest = next(iter(self._first_segments))
             del self._first_segments[oldest]
         return first is not connection

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from raftmon.driver.analysis.captures.effects import TimedEffect
 from raftmon.driver.histories.history import NEVER
 
-_MOST_ADDRESSES = 2000
-_MOST_PER_ADDRESS = 100
+_MAX_ADDRESSES = 2000
+_MAX_PER_ADDRESS = 100
 _IN_FLIGHT_NS = 1_000_000_000  # how long a request from before the capture is assumed to take at most
 _HARMLESS = re.compile(
     rb"(GET|HEAD) /\S* HTTP/1"
@@ -51,9 +51,9 @@ class StrayRequests:
     def _add(self, receiver: str, call_ns: int) -> StrayRequest:
         """Add and return a request. To bound the memory, forget the oldest receiver, and merge the newest requests."""
         requests = self.by_receiver.setdefault(receiver, [])
-        if len(self.by_receiver) > _MOST_ADDRESSES:
+        if len(self.by_receiver) > _MAX_ADDRESSES:
             del self.by_receiver[next(iter(self.by_receiver))]
-        if len(requests) >= _MOST_PER_ADDRESS:
+        if len(requests) >= _MAX_PER_ADDRESS:
             call_ns = min(call_ns, requests.pop().call_ns)  # one longer request covers both
         requests.append(StrayRequest(call_ns))
         return requests[-1]

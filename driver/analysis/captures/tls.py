@@ -22,10 +22,10 @@ _HANDSHAKE = 22
 _DATA = 23
 _HEADER_BYTES = 5
 _MAX_RECORD_BYTES = (1 << 14) + 2048
-_MOST_SECRETS = 1_000_000  # of connections that are not in the capture
+_MAX_SECRETS = 1_000_000  # of connections that are not in the capture
 _LABELS = (b"CLIENT_RANDOM", b"CLIENT_TRAFFIC_SECRET_0", b"SERVER_TRAFFIC_SECRET_0")
 _AHEAD, _AHEAD_AFTER_HOLE = 16, 4096  # records that may be missing
-_MOST_FAILED = 16  # records that the secrets do not open; a handshake has fewer
+_MAX_FAILED = 16  # records that the secrets do not open; a handshake has fewer
 _KEY_UPDATE = b"\x18\0\0\1"
 _SUPPORTED_VERSIONS = 43  # the type of this extension
 _TAG_BYTES = 16
@@ -106,7 +106,7 @@ class KeyLog:
             except ValueError:
                 continue
             self._secrets.setdefault(client_random, {})[words[0]] = secret
-            if len(self._secrets) > _MOST_SECRETS:
+            if len(self._secrets) > _MAX_SECRETS:
                 del self._secrets[next(iter(self._secrets))]
 
 
@@ -261,7 +261,7 @@ class TlsConnection:
         assert self._ciphers is not None
         opened = self._ciphers[side].open(record)
         if opened is None:
-            self.is_sealed = self._ciphers[side].failed > _MOST_FAILED
+            self.is_sealed = self._ciphers[side].failed > _MAX_FAILED
             return b""
 
         kind, content = opened

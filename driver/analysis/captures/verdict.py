@@ -20,7 +20,7 @@ from raftmon.driver.histories.history import History, Problem
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.readers.memory_limit import bounded_memory
 
-_MOST_NAMED = 5
+_MAX_NAMED = 5
 
 
 def check_captures(
@@ -94,7 +94,7 @@ def describe_unchecked(observed: Observed, registers: History) -> str:
 
 def describe_uncertain(observed: Observed) -> list[str]:
     """Return messages on the requests that were not understood, and on the results that were excused."""
-    names = ", ".join(f"{name} {count:,}" for name, count in observed.not_understood.most_common(_MOST_NAMED))
+    names = ", ".join(f"{name} {count:,}" for name, count in observed.not_understood.most_common(_MAX_NAMED))
     uncertain = observed.not_understood.total()
     excused = observed.excuses.excused
     results = "result was" if excused == 1 else "results were"

@@ -17,8 +17,8 @@ from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import written_whole
 
-_MOST_BYTES = 20 * 1024**3
-_MOST_FILES = 100_000
+_MAX_BYTES = 20 * 1024**3
+_MAX_FILES = 100_000
 # zipfile raises these if a file is encrypted, damaged, or of an unknown method or version.
 _UNREADABLE = (zipfile.BadZipFile, zlib.error, OSError, RuntimeError, ValueError, EOFError)
 
@@ -108,5 +108,5 @@ def _check(source: Path, members: list[zipfile.ZipInfo]) -> None:
         raise InputError(f"{source} is not a zipped run: raftmon export RUN --zip makes one")
     if any(len(parts) < 3 or ".." in parts or parts[0].startswith("/") for parts in paths):
         raise InputError(f"{source} would write outside its folder: it was not made by raftmon")
-    if len(members) > _MOST_FILES or sum(member.file_size for member in members) > _MOST_BYTES:
-        raise InputError(f"{source} is larger than any run of raftmon ({_MOST_BYTES // 1024**3} GiB at most)")
+    if len(members) > _MAX_FILES or sum(member.file_size for member in members) > _MAX_BYTES:
+        raise InputError(f"{source} is larger than any run of raftmon ({_MAX_BYTES // 1024**3} GiB at most)")

@@ -19,7 +19,7 @@ from raftmon.driver.histories.outage import Outage
 from raftmon.driver.histories.outages import OUTAGE_MS, Requests
 from raftmon.driver.storage.incidents import PhaseKind
 
-_LEAST_REFUSALS = 10  # fewer in a row may be conflicts
+_MIN_REFUSALS = 10  # fewer in a row may be conflicts
 
 
 class Waiting(NamedTuple):
@@ -129,17 +129,17 @@ def find_refused_writes(requests: Requests, zero_ns: int) -> Iterator[tuple[Outa
     rows = requests.rows[positions]
     is_write, is_ok = columns.are_of(STORING)[rows], columns.outcome[rows] == OUTCOME_OK
     is_failed = is_write & ~requests.is_answered[positions]
-    if is_failed.sum() < _LEAST_REFUSALS:
+    if is_failed.sum() < _MIN_REFUSALS:
         return
     for each in np.flatnonzero(columns.are_of(["txn"])[rows] & is_ok).tolist():
         is_write[each] = not only_reads(columns.operation(int(rows[each])))
 
     edges = np.array([-1, *np.flatnonzero(is_write & is_ok), len(rows)])
     failures = np.diff(np.flatnonzero(is_failed).searchsorted(edges))
-    for gap in np.flatnonzero(failures >= _LEAST_REFUSALS).tolist():
+    for gap in np.flatnonzero(failures >= _MIN_REFUSALS).tolist():
         between = slice(edges[gap] + 1, edges[gap + 1])
         refused = _select_refusals(requests, positions[between], is_write[between], is_failed[between])
-        if len(refused) < max(_LEAST_REFUSALS, failures[gap] / 2):
+        if len(refused) < max(_MIN_REFUSALS, failures[gap] / 2):
             continue
         if not requests.is_served[refused[0] : refused[-1]].any():
             continue  # an outage tells that

@@ -60,7 +60,7 @@ _OF_ONE_GROUP = (
     PhaseKind.NO_MAJORITY, PhaseKind.ELECTION_TIMEOUT, PhaseKind.FAILED_ELECTIONS, PhaseKind.ELECTION,
     PhaseKind.FAILOVER, *_NEED_A_LEADER,
 )  # fmt: skip
-_MOST_GROUNDS = 6
+_MAX_GROUNDS = 6
 _MOST_REPEATED = """
     SELECT COUNT(*) FROM messages WHERE time_ns BETWEEN ? AND ? AND +target = ? AND +grp = ?
         AND +kind = 'MsgApp' AND entries > 0 GROUP BY log_index ORDER BY 1 DESC LIMIT 1
@@ -218,8 +218,8 @@ class Investigation:
                 text += f", while the leader sent it one append {times:,} times" if times > 2 else ""
 
         grounds = sorted({fact for fact in part.grounds if fact.time_ns <= part.stop_ns} - {part.begin, part.end})
-        if len(grounds) > _MOST_GROUNDS:
-            grounds[_MOST_GROUNDS // 2 : -_MOST_GROUNDS // 2] = []
+        if len(grounds) > _MAX_GROUNDS:
+            grounds[_MAX_GROUNDS // 2 : -_MAX_GROUNDS // 2] = []
         evidence = tuple(map(self._write_evidence, sorted([part.begin, *grounds, part.end])))
         end = self._write_evidence(part.end)
         if end.earliest_s is not None:

@@ -16,7 +16,7 @@ HARMLESS_NS = 60_000_000  # a read behind another takes eight trips, which then 
 SEVERE_NS = 250_000_000  # one such wait in each direction is an outage
 _REPEAT_NS = 600_000_000  # acts that follow each other this closely are one hold
 _REDIAL_NS = 100_000_000
-_LEAST_IN_A_ROW = 6  # fewer drops in a row may be random loss
+_MIN_IN_A_ROW = 6  # fewer drops in a row may be random loss
 _CHANGES = (RuleEffect.REWRITE, RuleEffect.REWRITE_PACKET, RuleEffect.FORGE, RuleEffect.REPLAY)
 _HALF_SPACE = 1 << 31
 
@@ -147,7 +147,7 @@ class LinkFollower:
         return False
 
     def _add_total(self, drops: LinkHold, passed_ns: int) -> None:
-        if drops.acts >= _LEAST_IN_A_ROW and drops.last_ns - drops.start_ns >= 2 * SEVERE_NS:
+        if drops.acts >= _MIN_IN_A_ROW and drops.last_ns - drops.start_ns >= 2 * SEVERE_NS:
             drops.stop_ns, drops.is_total = passed_ns, True
             self._holds.append(drops)
 

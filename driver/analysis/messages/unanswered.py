@@ -10,8 +10,8 @@ from typing import Any
 from raftmon.driver.analysis.messages.extent import EVERYTHING, Extent
 from raftmon.setup.util.numeric_order import sort_numerically
 
-_LEAST_NS = 1_000_000_000
-_LEAST_HEARTBEATS = 3
+_MIN_NS = 1_000_000_000
+_MIN_HEARTBEATS = 3
 
 
 @dataclass(slots=True)
@@ -48,7 +48,7 @@ def find_unanswered(connection: sqlite3.Connection, zero_ns: int, extent: Extent
             silence = current[link] = _Silence(term, time_ns)
         silence.last_ns = time_ns
         silence.heartbeats += 1
-        if silence.heartbeats == _LEAST_HEARTBEATS:
+        if silence.heartbeats == _MIN_HEARTBEATS:
             series[link].append(silence)
 
     longest = {}
@@ -67,5 +67,5 @@ def find_unanswered(connection: sqlite3.Connection, zero_ns: int, extent: Extent
             "answered_again": silence.is_over,
         }
         for (group, leader, follower), silence in sort_numerically(longest.items())
-        if silence.duration_ns >= _LEAST_NS
+        if silence.duration_ns >= _MIN_NS
     ]

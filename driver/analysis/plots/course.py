@@ -11,7 +11,7 @@ from raftmon.driver.analysis.plots.bins import OperationBins, bin_operations
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.storage.recording import Recording
 
-_MOST_BINS = 120
+_MAX_BINS = 120
 _SHORTEST_BIN_S = 0.5  # a shorter bin of a slow run has so few calls that its throughput is only noise
 
 
@@ -65,7 +65,7 @@ def measure_course(recording: Recording) -> Course | None:
     duration_s = (ended_ns - began_ns) / 1e9
     if 0 < recording.settings.duration_s - duration_s < _SHORTEST_BIN_S:  # the last call ends a moment before the plan
         duration_s = recording.settings.duration_s
-    bin_count = min(_MOST_BINS, max(round(duration_s / _SHORTEST_BIN_S), 1))
+    bin_count = min(_MAX_BINS, max(round(duration_s / _SHORTEST_BIN_S), 1))
     return Course(
         operations=bin_operations(recording.history.columns, began_ns, bin_count, (0.0, duration_s)),
         faults=tuple(faults),

@@ -23,14 +23,14 @@ from raftmon.driver.analysis.plots.svg import Axis, draw, draw_line, draw_text
 
 _LEFT = 78
 _RIGHT = 18
-_WIDTH = 900  # unless the panels would get narrower than _LEAST_COLUMN_WIDTH
-_LEAST_COLUMN_WIDTH = 450
+_WIDTH = 900  # unless the panels would get narrower than _MIN_COLUMN_WIDTH
+_MIN_COLUMN_WIDTH = 450
 _LINE_HEIGHT = 14
 _PLOT_HEIGHT = 130
 _GAP = 16
 _AXIS_HEIGHT = 50
 _LETTER_WIDTH = 6.8  # an upper estimate, because the viewer chooses the font
-_MOST_TITLE_LINES = 3
+_MAX_TITLE_LINES = 3
 _FAULT = "#f3dcbc"
 _FAULT_INDENT = 2
 _OTHER_RUNS = "#9db4c4"
@@ -68,7 +68,7 @@ class _Scales(NamedTuple):
 def draw_figure(rows: Sequence[Sequence[PlotPanel]]) -> str:
     """Return the SVG file with these rows of panels. A panel without runs stays empty."""
     columns = max(map(len, rows), default=1)
-    column_width = max(_WIDTH / columns, _LEAST_COLUMN_WIDTH)
+    column_width = max(_WIDTH / columns, _MIN_COLUMN_WIDTH)
     runs = [run for row in rows for panel in row for run in panel.runs]
     has_repeats = any(len(panel.runs) > 1 for row in rows for panel in row)
     parts = list(_draw_legend(has_repeats=has_repeats, has_warning=any(run.has_warning for run in runs)))
@@ -105,7 +105,7 @@ def _fit_scales(runs: Sequence[OperationBins]) -> _Scales:
 
 
 def _wrap(text: str, letters: int) -> list[str]:
-    return textwrap.wrap(text, letters, max_lines=_MOST_TITLE_LINES, placeholder=" …", break_on_hyphens=False)
+    return textwrap.wrap(text, letters, max_lines=_MAX_TITLE_LINES, placeholder=" …", break_on_hyphens=False)
 
 
 def _draw_heading(title: Sequence[str], subtitle: Sequence[str], left: float, top: float) -> Iterator[str]:

@@ -15,8 +15,8 @@ BLUE = "#0072b2"
 RED = "#c2410c"
 """Blue and red also differ for colour-blind readers."""
 TICK = 4
-_MOST_STEPS = 6
-_LEAST_STEP_PIXELS = 18
+_MAX_STEPS = 6
+_MIN_STEP_PIXELS = 18
 
 
 class Axis(NamedTuple):
@@ -37,11 +37,11 @@ class Axis(NamedTuple):
 
     def list_ticks(self) -> list[float]:
         """Return a few round values, with room for their numbers."""
-        step = _choose_step(self.most, min(_MOST_STEPS, abs(self.length) / _LEAST_STEP_PIXELS))
+        step = _choose_step(self.most, min(_MAX_STEPS, abs(self.length) / _MIN_STEP_PIXELS))
         return [number * step for number in range(math.floor(round(self.most / step, 6)) + 1)]
 
 
-def _choose_step(most: float, most_steps: float = _MOST_STEPS) -> float:
+def _choose_step(most: float, most_steps: float = _MAX_STEPS) -> float:
     power = 10.0 ** math.floor(math.log10(most / most_steps))
     return next(power * factor for factor in (1, 2, 5, 10, 20) if power * factor * most_steps >= most)
 

@@ -41,7 +41,7 @@ RUN = "run"
 """The label of problems of the run itself, such as an interruption, and the name of their result."""
 AVAILABILITY = "availability"
 CRASH = "crash"
-_MOST_NAMES = 3
+_MAX_NAMES = 3
 _HISTORY = "history"
 _RAFT = "Raft"
 _LOG = "log"
@@ -190,7 +190,7 @@ def _describe_success(result: Result, node_count: int) -> str:
     if result.checker == INVARIANTS_NAME and "messages" in details:
         return _describe_messages(result, "no violation")
     if result.checker == StoresAgree.name and len(nodes := details.get("stores", ())) > 1:
-        are_all = len(nodes) == node_count > _MOST_NAMES
+        are_all = len(nodes) == node_count > _MAX_NAMES
         return f"{f'all {node_count} nodes' if are_all else enumerate_nodes(nodes)} hold the same data"
     if result.checker == Wire.name and "entries" in details and not details.get("unsaid"):
         text = f"the log's {counted(details['entries'], 'committed write')} and the history agree"

@@ -28,7 +28,7 @@ from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError
 
 _WITHOUT_REASON = (PhaseKind.CLIENT_TIMEOUT, PhaseKind.CLIENTS_IDLE, PhaseKind.UNEXPLAINED)
-_MOST_GROUPS = 8  # that are tried for one outage
+_MAX_GROUPS = 8  # that are tried for one outage
 
 
 @dataclass(frozen=True)
@@ -71,7 +71,7 @@ class _Investigations:
         groups = [raft]
         if self._is_sharded:
             groups = [raft.find_leaderless_group(*self._account.locate(outage)) or raft, raft, *raft.others]
-        return map(self._investigate, islice({each.group: each for each in groups}.values(), _MOST_GROUPS))
+        return map(self._investigate, islice({each.group: each for each in groups}.values(), _MAX_GROUPS))
 
     def _investigate(self, raft: RaftAccount) -> _GroupInvestigation:
         if raft.group not in self._by_group:

@@ -19,7 +19,7 @@ from raftmon.driver.storage.incidents import Incident
 from raftmon.driver.storage.results import Results
 from raftmon.setup.util.mechanisms import Mechanism
 
-_MOST_LISTED = 5
+_MAX_LISTED = 5
 _LATE_MS = 250
 
 
@@ -86,7 +86,7 @@ def total_faults(results: Results, faults: Sequence[FaultRecord], incidents: Seq
 
     A kind's outages are the whole cluster's that it caused or prolonged, or if there are none, those of single nodes.
     """
-    if len(faults) <= _MOST_LISTED:
+    if len(faults) <= _MAX_LISTED:
         return None
     incidents = [each for each in incidents if not each.of_writes]
     counts = Counter(each.name for each in faults)

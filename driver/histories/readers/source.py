@@ -28,7 +28,7 @@ IN_A_FOLDER = tuple(name + suffix for name in HISTORY_NAMES for suffix in PACKED
 RAFTMON_LINE = re.compile(r'\{"index":\d+,"(?:time_ns":-?\d+,"process"|process":-?\d+,"f":"[^"]*","key")')
 """A line written by raftmon, whose fields have their documented meaning."""
 
-MOST_UNPACKED_BYTES = 4 << 30
+MAX_UNPACKED_BYTES = 4 << 30
 """Maximal size after decompression, to protect the disk and the memory."""
 _BLOCK = 1 << 20
 _COMPRESSION_MAGIC = {
@@ -74,7 +74,7 @@ class HistorySource:
 
     ``damage`` describes damaged compression, after everything was read. Opening raises OSError, and InputError for
     kinds of files that contain no history. Reading raises InputError if the content is not UTF-8, or exceeds
-    MOST_UNPACKED_BYTES or the free memory.
+    MAX_UNPACKED_BYTES or the free memory.
     """
 
     def __init__(self, path: Path, reading: Reading | None = None) -> None:
@@ -148,8 +148,8 @@ class HistorySource:
                 read = getattr(packed, "read1", packed.read)  # read() of a damaged file loses what came before
                 while block := read(_BLOCK):
                     total += len(block)
-                    if total > MOST_UNPACKED_BYTES:
-                        gigabytes = MOST_UNPACKED_BYTES >> 30
+                    if total > MAX_UNPACKED_BYTES:
+                        gigabytes = MAX_UNPACKED_BYTES >> 30
                         raise InputError(
                             f"{self._path} unpacks to more than {gigabytes} GiB: unpack and split it by hand"
                         )

@@ -23,7 +23,7 @@ from raftmon.setup.util.secret_variables import name_program, reveal_in_argument
 from raftmon.setup.util.waiting import eventually
 
 GRACE_S = 5.0
-MOST_LOG_BYTES = 256 << 20
+MAX_LOG_BYTES = 256 << 20
 _DRAIN_NS = 2_000_000_000
 """How long the output of an ended program is awaited if its children keep the pipe full."""
 _RECORD_S = 30.0
@@ -189,7 +189,7 @@ class Application:
 
         if lines:
             with self._processes.log.open("ab") as log:
-                if log.tell() > MOST_LOG_BYTES:
+                if log.tell() > MAX_LOG_BYTES:
                     log.truncate(0)
                     log.write(b"--- earlier output was removed, because the log was too large\n")
                 log.writelines(line + b"\n" for line, _ in lines)

@@ -10,7 +10,7 @@ import msgspec
 
 from raftmon.driver.storage.applications import APPLICATIONS, FORMAT, ApplicationEvent, EventKind, FileHeader
 
-MOST_REPORTS = 500_000
+MAX_REPORTS = 500_000
 _REPORTS = (EventKind.HOLDER, EventKind.RELEASED, EventKind.UNREAD)
 
 
@@ -25,14 +25,14 @@ class ApplicationJournal:
         self._last_actions: dict[str, ApplicationEvent] = {}  # by lock
 
     def record(self, event: ApplicationEvent) -> None:
-        """Append an event. The first report above MOST_REPORTS is recorded as unread, and later ones are dropped."""
+        """Append an event. The first report above MAX_REPORTS is recorded as unread, and later ones are dropped."""
         with self._lock:
             if event.kind in _REPORTS:
                 self._report_count += 1
-                if self._report_count > MOST_REPORTS + 1:
+                if self._report_count > MAX_REPORTS + 1:
                     return
-                if self._report_count > MOST_REPORTS:
-                    text = f"printed more than the {MOST_REPORTS:,} reports that a run reads: print fewer"
+                if self._report_count > MAX_REPORTS:
+                    text = f"printed more than the {MAX_REPORTS:,} reports that a run reads: print fewer"
                     event = ApplicationEvent(EventKind.UNREAD, event.instance, event.time_ns, text)
 
             with self._path.open("ab") as file:

@@ -23,7 +23,7 @@ from raftmon.setup.util.marked_values import find_marked
 _ADVICE = "Give the server {data} or a relative path as its folder. If it need not survive a crash, set survives = []"
 _CONTAINER_FOLDERS = (Path("/data"), Path("/app"))
 _MTIME_GRAIN_S = 0.05
-_MOST_FILES = 20_000
+_MAX_FILES = 20_000
 _READ_BYTES = 1 << 20
 
 
@@ -71,7 +71,7 @@ class DataFolders:
         return writers
 
     def _list_changed_files(self) -> Iterator[Path]:
-        for path in itertools.islice(_walk([self._project, *_CONTAINER_FOLDERS]), _MOST_FILES):
+        for path in itertools.islice(_walk([self._project, *_CONTAINER_FOLDERS]), _MAX_FILES):
             with contextlib.suppress(OSError):
                 if path.stat().st_mtime >= self._began_s:
                     yield path

@@ -15,7 +15,7 @@ from raftmon.setup.process.limits import free_memory
 from raftmon.setup.shipped_files import locate
 
 _LOW_DISK_MB = 256.0
-_LEAST_FREE_BYTES = 8_000_000  # for the results and the report
+_MIN_FREE_BYTES = 8_000_000  # for the results and the report
 _LAST_WRITES_S = 2.0  # for which the files may still grow when the work ends
 _MEASURING_S = 15.0  # before the first estimate
 _GROWING_FILES = ("*.jsonl", "*.pcapng", "nodes/*/*.log")
@@ -48,7 +48,7 @@ class RunGrowth:
         """Whether the free space only suffices to complete the run's files. The database still needs its indexes."""
         elapsed_s = max(time.monotonic() - self._began_s, _LAST_WRITES_S)
         grown_bytes = self._measure_bytes(*_GROWING_FILES) - self._first_bytes
-        spare_bytes = self._folder.free_bytes - _LEAST_FREE_BYTES - grown_bytes * _LAST_WRITES_S / elapsed_s
+        spare_bytes = self._folder.free_bytes - _MIN_FREE_BYTES - grown_bytes * _LAST_WRITES_S / elapsed_s
         if spare_bytes < 2 * grown_bytes:
             want(self._folder.path)  # postponed messages must take their room while there is some
         return spare_bytes < self._measure_bytes(MESSAGES_FILE)

@@ -24,7 +24,7 @@ from raftmon.setup.topology import Host, Topology
 
 _PAUSE_S = 0.5
 _POLL_EVERY_S = 1.0
-_MOST_S = 15.0
+_MAX_S = 15.0
 _WRITTEN_KEYS = "SELECT DISTINCT key FROM distinct_entries WHERE value_size > 0 AND key LIKE ?"
 _MEMBERS = "SELECT DISTINCT source FROM messages WHERE kind IN ('MsgApp', 'MsgAppResp') AND NOT reject"
 
@@ -52,7 +52,7 @@ class FileWatch:
 
     def finish(self, nodes: Sequence[Host]) -> None:
         """Run rounds on the ready nodes until nothing is suspect. Later calls do nothing. Raises FileMistake."""
-        deadline_s = time.monotonic() + _MOST_S
+        deadline_s = time.monotonic() + _MAX_S
         self._run_round(nodes, are_ready=True)
         while not self.report.is_settled and time.monotonic() < deadline_s:
             time.sleep(_PAUSE_S)

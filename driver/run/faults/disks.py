@@ -39,8 +39,8 @@ REFUSAL_S = 2.0
 SERVES_S = 15.0
 """How long a running node may take to become ready (a JVM on a busy machine) before the damage counts as the reason."""
 _CHUNK = 1 << 20
-_MOST_BYTES = 1 << 30
-_MOST_KEPT_BYTES = 256 << 20
+_MAX_BYTES = 1 << 30
+_MAX_KEPT_BYTES = 256 << 20
 _FILES_NAMED = 3
 NOTHING_LOST = "nothing: all it had written was synced"
 _NUMBERS = itertools.count(1)
@@ -150,7 +150,7 @@ def files_of(folder: Path, pattern: str) -> list[Path]:
     """
     files = [path for path in folder.rglob("*") if path.is_file() and not path.is_symlink()]
     matching = [path for path in files if PurePosixPath(path.relative_to(folder)).match(pattern)]
-    sized = [(written_bytes(path), str(path), path) for path in matching if path.stat().st_size <= _MOST_BYTES]
+    sized = [(written_bytes(path), str(path), path) for path in matching if path.stat().st_size <= _MAX_BYTES]
     return [path for size, _, path in sorted(sized) if size]
 
 
@@ -243,7 +243,7 @@ class DamagedFile(OnNodes):
 
         path, end = self._choose_file(target, node)
         is_log = self._file_pattern is None
-        self._backup = FileBackup.of(path, end) if is_log or end <= _MOST_KEPT_BYTES else None
+        self._backup = FileBackup.of(path, end) if is_log or end <= _MAX_KEPT_BYTES else None
         size = path.stat().st_size
         self._damage = self._harm(path, end, random)
         self._file_changed = isinstance(self._damage, Bit) or path.stat().st_size < size

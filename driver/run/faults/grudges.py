@@ -76,21 +76,21 @@ def chain(nodes: Sequence[str]) -> frozenset[Link]:
     return _both_ways((nodes[i], nodes[j]) for i in range(len(nodes)) for j in range(i + 2, len(nodes)))
 
 
-_MOST_CHARACTERS = 3000  # per condition; a rule has at most 4,096
-_MOST_PAIRS = 30  # that a description lists individually
+_MAX_CHARACTERS = 3000  # per condition; a rule has at most 4,096
+_MAX_PAIRS = 30  # that a description lists individually
 
 
 def conditions(links: Iterable[Link]) -> list[str]:
     """Return conditions of the rule language that together match these links. Each is short enough for one rule."""
     listed = sorted(map(str, links))
-    if len(text := " or ".join(listed)) <= _MOST_CHARACTERS:
+    if len(text := " or ".join(listed)) <= _MAX_CHARACTERS:
         return [text]
 
     # The links do not fit into one rule, so write them in groups: n1,n2->n3,n4.
     texts: list[str] = []
     for sources, targets in _group_links(links):
         part = f"{','.join(sources)}->{','.join(targets)}"
-        if texts and len(f"{texts[-1]} or {part}") <= _MOST_CHARACTERS:
+        if texts and len(f"{texts[-1]} or {part}") <= _MAX_CHARACTERS:
             texts[-1] += f" or {part}"
         else:
             texts.append(part)
@@ -105,11 +105,11 @@ def in_words(links: frozenset[Link]) -> str:
             pairs[link] = str(link)
         elif link.reverse not in pairs:  # name both directions only once
             pairs[link] = f"{link.source}<->{link.target}"
-    if len(pairs) <= _MOST_PAIRS:
+    if len(pairs) <= _MAX_PAIRS:
         return ", ".join(pairs.values())
 
     groups = _group_links(links)
-    if len(groups) > _MOST_PAIRS:
+    if len(groups) > _MAX_PAIRS:
         return f"{len(links):,} links between {len({link.source for link in links})} nodes"
     return "; ".join(f"{_abbreviate(sources)} -> {_abbreviate(targets)}" for sources, targets in groups)
 

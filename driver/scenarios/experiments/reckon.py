@@ -28,13 +28,13 @@ It spreads a failure's steps evenly over the run: a single one comes at one half
 _HOPS = 6  # from a client to a follower, to the leader, to the followers, and back
 _SERVICE_S = 0.03
 _HEADROOM = 2
-_MOST_CLIENTS = 1000
+_MAX_CLIENTS = 1000
 
 
 def count_clients(rate: float, latency_ms: float, stall_s: float) -> int:
     """Return how many clients keep up ``rate``, if a fault may hold each operation for ``stall_s`` (Little's law)."""
     usual_s = _HOPS * latency_ms / 1000 + _SERVICE_S
-    return math.ceil(min(_MOST_CLIENTS, rate * (_HEADROOM * usual_s + stall_s)))
+    return math.ceil(min(_MAX_CLIENTS, rate * (_HEADROOM * usual_s + stall_s)))
 
 
 COMPARED = {

@@ -26,7 +26,7 @@ from raftmon.setup.topology import Host
 from raftmon.setup.util.waiting import attempt
 
 _Result = TypeVar("_Result")
-_MOST_LINES = 4
+_MAX_LINES = 4
 _LONGEST_LINE = 300
 _SETTLE_S = 30.0
 _ASK_S = 2.0
@@ -206,7 +206,7 @@ class Nodes:
         for name in self.names:
             for path in sorted(self.cluster.folder.node(name).glob("*.log")):
                 alarming = [line for line in self._read_new_lines(path) if re.search(self.api.alarming, line)]
-                messages += [f"{name}: {line[:_LONGEST_LINE]}" for line in alarming[:_MOST_LINES]]
+                messages += [f"{name}: {line[:_LONGEST_LINE]}" for line in alarming[:_MAX_LINES]]
         return messages
 
     def _read_new_lines(self, path: Path) -> list[str]:

@@ -19,8 +19,8 @@ from raftmon.adapters.api_spec import Api, Call, State
 from raftmon.driver.quantities import counted
 from raftmon.driver.search.api.findings import FindingKind, fits, short
 
-MOST_STATES = 400
-_MOST_OPEN = 5
+MAX_STATES = 400
+_MAX_OPEN = 5
 """Maximum number of request chains with an unknown outcome. If there are more, the model is no longer used."""
 _MAX_EXAMPLES = 3  # in a description
 
@@ -114,8 +114,8 @@ class PossibleStates:
 
     def _drift(self, state: State, call: Call, response: Any, began_s: float, ended_s: float) -> list[State]:
         """Return what a state may have become by itself, as by an expiry. Empty if there are too many states."""
-        states = list(islice(self._api.drift(state, *call, response, began_s, ended_s), MOST_STATES + 1))
-        if len(states) > MOST_STATES:
+        states = list(islice(self._api.drift(state, *call, response, began_s, ended_s), MAX_STATES + 1))
+        if len(states) > MAX_STATES:
             self.judged = False
             return []
         return states
@@ -132,7 +132,7 @@ class PossibleStates:
         """Add requests without a response. Any prefix of them may still take effect."""
         if self.judged and chain:
             self._possibilities = [_Possibility(old.state, (*old.pending, tuple(chain))) for old in self._possibilities]
-            self.judged = len(self._possibilities[0].pending) <= _MOST_OPEN
+            self.judged = len(self._possibilities[0].pending) <= _MAX_OPEN
 
     def settle(self) -> None:
         """Assume that requests without a response have taken effect by now, or never will."""
@@ -180,7 +180,7 @@ class PossibleStates:
                     reached[successor.key] = successor
                     to_expand.append(successor)
 
-            if len(reached) > MOST_STATES:
+            if len(reached) > MAX_STATES:
                 self.judged = False
                 return []
         return list(reached.values())

@@ -109,7 +109,7 @@ class Terminal(Console):
 STOP = "stop"
 """The command that stops a running cluster."""
 _LOOK_S = 0.05
-_MOST_LINES = 300
+_MAX_LINES = 300
 
 
 class PageConsole(Console):
@@ -126,7 +126,7 @@ class PageConsole(Console):
         self._open_timeout_s = patience_s
         self._initial_mtime_ns = 0
         self._folder: Path
-        self._output: deque[str] = deque(maxlen=_MOST_LINES)
+        self._output: deque[str] = deque(maxlen=_MAX_LINES)
         self._commands: deque[str] = deque()
         self._read_offset = 0  # bytes
         self._scene_number = 0

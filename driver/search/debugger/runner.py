@@ -44,7 +44,7 @@ _DURATION_S = 60.0
 """The length of the run that is assumed for faults without a time, or with a percentage."""
 _DATA_GROUPS = {"nats": "S-"}
 """The prefix of the Raft groups that hold data, if a system has others too."""
-_MOST_STEPS = 100_000
+_MAX_STEPS = 100_000
 _PROCESSES_PER_SCHEDULE = 1000  # in the history
 
 
@@ -195,7 +195,7 @@ def _run_schedules(session: StepSession, executor: ScheduleExecutor, history: Ev
     first_process = 0
     while not session.over:
         try:
-            result = executor.play(session, _MOST_STEPS)
+            result = executor.play(session, _MAX_STEPS)
         except SystemExit:  # after SIGTERM or a closed terminal, the operations so far are still checked
             session.over = True
             result = executor.played

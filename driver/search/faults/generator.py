@@ -64,7 +64,7 @@ TRIGGERS = ("leader changes", "MsgVote", "MsgVoteResp", "MsgPreVote", "MsgSnap",
 
 _MIN_FAULT_S = 0.05
 _MAX_FAULT_S = 2.0
-MOST_FAULTS = 4
+MAX_FAULTS = 4
 _STEP_S = 0.05
 _SHARE_REVERSED = 0.3  # of the mutations of links
 _ROLES = ("leader", "follower", "one")
@@ -142,7 +142,7 @@ class FaultGenerator:
         for _ in range(self.random.choice((1, 1, 2, 3))):
             self._mutate_once(faults, other)
 
-        faults = self._ensure_timed_fault(faults[:MOST_FAULTS] or [self._draw_fault()])
+        faults = self._ensure_timed_fault(faults[:MAX_FAULTS] or [self._draw_fault()])
         return replace(self._build_schedule(faults), mutated=True)
 
     def _mutate_once(self, faults: list[PlannedFault], other: Schedule | None) -> None:
@@ -234,7 +234,7 @@ class FaultGenerator:
         return replace(fault, start_s=start_s, stop_s=round(start_s + lasting_s, 3), when=None)
 
     def _build_schedule(self, faults: Sequence[PlannedFault]) -> Schedule:
-        kept = sorted(faults[:MOST_FAULTS], key=lambda fault: (fault.start_s, fault.name))
+        kept = sorted(faults[:MAX_FAULTS], key=lambda fault: (fault.start_s, fault.name))
         return Schedule(tuple(kept), self.seconds)
 
 

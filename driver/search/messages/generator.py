@@ -309,7 +309,7 @@ class PctScheduler:
 
 _CHANGES = (1, 2, 3, 4)
 _SEEDS = 1 << 30
-_MOST_INSTRUCTIONS = 24
+_MAX_INSTRUCTIONS = 24
 _LONGEST_PIECE = 3  # of a program that a mutation inserts or removes
 
 
@@ -379,7 +379,7 @@ class ScheduleGenerator:
             source = list(other.program) if mutation == "lend" and other is not None else self._program()
             first = random.randrange(len(source))
             program[index:index] = source[first : first + random.randint(1, _LONGEST_PIECE)]
-        return replace(parent, program=tuple(program[:_MOST_INSTRUCTIONS]), mutated=True)
+        return replace(parent, program=tuple(program[:_MAX_INSTRUCTIONS]), mutated=True)
 
     def read(self, value: Mapping[str, Any]) -> GeneratedSchedule:
         """Parse a schedule of a corpus. Raises KeyError if it is of another kind."""

@@ -20,7 +20,7 @@ from raftmon.setup.errors import RaftmonError, is_full
 from raftmon.setup.util.secret_variables import redact
 
 _POLL_S = 1.0
-_MOST_LANES = 4096
+_MAX_LANES = 4096
 _DASK_TURN_S = 60.0
 """How long a Dask worker searches before it returns its findings."""
 _TOLERATED_DASK_ERRORS = 3
@@ -44,7 +44,7 @@ class Lanes(abc.ABC):
         If none of them has a result, the first error is raised.
         """
         lanes: list[Future[ClusterResult | None]] = []
-        with ThreadPoolExecutor(_MOST_LANES) as threads:
+        with ThreadPoolExecutor(_MAX_LANES) as threads:
             try:
                 self._start_and_await(lanes, threads)
             except KeyboardInterrupt:

@@ -31,8 +31,8 @@ from raftmon.setup.process.limits import count_processors
 from raftmon.setup.util.atomic_write import write_whole
 from raftmon.setup.util.temporary_folder import temporary_folder
 
-_MOST_DEFAULT_JOBS = 8
-_MOST_JOBS = 64
+_MAX_DEFAULT_JOBS = 8
+_MAX_JOBS = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,8 +66,8 @@ class MessageSearchConfig:
     def __post_init__(self) -> None:
         check_minutes("--minutes", self.minutes)
         check_minutes("--shrink", self.shrink_minutes, MAX_SHRINK_MINUTES)
-        if self.jobs is not None and not 1 <= self.jobs <= _MOST_JOBS:
-            raise InputError(f"--jobs is {self.jobs}: give 1 to {_MOST_JOBS}")
+        if self.jobs is not None and not 1 <= self.jobs <= _MAX_JOBS:
+            raise InputError(f"--jobs is {self.jobs}: give 1 to {_MAX_JOBS}")
 
         for option, share in (("--copies", self.copies), ("--losses", self.losses), ("--late", self.late)):
             if not 0 <= share <= 1:
@@ -185,7 +185,7 @@ def _count_local_clusters(config: MessageSearchConfig) -> int:
         return config.jobs
     if config.seed is not None:
         return 1  # so that the same seed gives the same finding
-    return min(_MOST_DEFAULT_JOBS, count_processors())
+    return min(_MAX_DEFAULT_JOBS, count_processors())
 
 
 @contextlib.contextmanager

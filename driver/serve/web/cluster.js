@@ -4,8 +4,8 @@
 /* global byId, formatDuration, makeElement */
 
 const CARD = { width: 136, height: 72 };
-const MOST_LABELLED_NODES = 5; // a larger cluster has labels only on the links of one node
-const LEAST_ZOOM = 0.54; // below this, the picture scrolls
+const MAX_LABELLED_NODES = 5; // a larger cluster has labels only on the links of one node
+const MIN_ZOOM = 0.54; // below this, the picture scrolls
 const RATE_WINDOW_S = 1.5;
 const BUSY_SHARE = 0.2; // of the busiest link's packets; health probes stay below it
 const ROOM_FOR_LABELS = 640; // pixels; with less, the labels of more than three nodes are short
@@ -28,7 +28,7 @@ function addShape(parent, tag, className) {
 
 /** The size of the picture and the centres of `count` nodes, for `room` pixels of width. */
 function layOutRing(count, room) {
-  const isCrowded = count > MOST_LABELLED_NODES;
+  const isCrowded = count > MAX_LABELLED_NODES;
   const [leastWidth, mostWidth] = isCrowded ? [count * 50 + 170, count * 60 + 420] : [count > 3 ? 540 : 460, count > 3 ? 820 : 600];
   const width = Math.min(Math.max(room, leastWidth), mostWidth);
   const height = isCrowded ? count * 42 + 180 : [200, 200, 200, 320, 380, 440][count];
@@ -128,7 +128,7 @@ class ClusterPicture {
   build(names) {
     byId("wires").replaceChildren();
     byId("picture").replaceChildren(byId("wires"));
-    byId("picture").classList.toggle("crowded", names.length > MOST_LABELLED_NODES);
+    byId("picture").classList.toggle("crowded", names.length > MAX_LABELLED_NODES);
     this.cards = new Map(names.map((name) => [name, this.addCard(name)]));
     this.pairs = names.flatMap((one, n) => names.slice(n + 1).map((other) => this.addPair([one, other])));
     this.layOut();
@@ -167,7 +167,7 @@ class ClusterPicture {
     const room = byId("viewport").clientWidth;
     this.hasShortLabels = this.cards.size > 3 && room < ROOM_FOR_LABELS;
     const { width, height, centres } = layOutRing(this.cards.size, room);
-    Object.assign(byId("picture").style, { width: `${width}px`, height: `${height}px`, zoom: Math.min(Math.max(room / width, LEAST_ZOOM), 1) });
+    Object.assign(byId("picture").style, { width: `${width}px`, height: `${height}px`, zoom: Math.min(Math.max(room / width, MIN_ZOOM), 1) });
     const place = (element, { x, y }) => Object.assign(element.style, { left: `${x}px`, top: `${y}px` });
     const names = [...this.cards.keys()];
     for (const [n, name] of names.entries()) place(this.cards.get(name), centres[n]);
@@ -213,7 +213,7 @@ class ClusterPicture {
     const centre = this.centre ?? this.leader?.name;
     for (const { names, label, group } of this.pairs) {
       const isInUse = label === document.activeElement || label.ariaExpanded === "true";
-      label.hidden = this.cards.size > MOST_LABELLED_NODES && !names.includes(centre) && !isInUse;
+      label.hidden = this.cards.size > MAX_LABELLED_NODES && !names.includes(centre) && !isInUse;
       group.classList.toggle("near", !label.hidden);
     }
   }

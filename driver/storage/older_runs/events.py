@@ -20,7 +20,7 @@ _CLOCK_FAULT = re.compile(
     r"(?:(?P<drift>%)| s(?: every (?P<every>\d+(?:\.\d+)?)(?P<unit>ms|m|h|))?)"
 )
 _UNITS_NS = {"ms": 1e6, "": 1e9, "m": 60e9, "h": 3600e9}
-_MOST_STROBES = 100_000
+_MAX_STROBES = 100_000
 
 
 def upgrade_event(line: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -76,7 +76,7 @@ def _infer_clock_shifts(log: RunLog) -> list[ClockShifted]:
         offset_ns, rate = (0, amount / 100) if match["drift"] else (round(amount * 1e9), 0.0)
         starts_ns = [fault.start_ns]
         if match["every"] and (every_ns := round(float(match["every"]) * _UNITS_NS[match["unit"]])):
-            starts_ns = list(range(fault.start_ns, fault.stop_ns or log.events[-1].time_ns, every_ns)[:_MOST_STROBES])
+            starts_ns = list(range(fault.start_ns, fault.stop_ns or log.events[-1].time_ns, every_ns)[:_MAX_STROBES])
         for start_ns, strobe_ns in zip(starts_ns, cycle((offset_ns, 0))):
             shifts.append(ClockShifted(time_ns=start_ns, nodes=nodes, offset_ns=strobe_ns, rate=rate))
         if fault.stop_ns is not None:

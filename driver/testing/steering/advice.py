@@ -15,11 +15,11 @@ from raftmon.setup.util.numeric_order import sort_numerically
 _LEADS = ("MsgApp", "MsgHeartbeat")
 _ASKS = ("MsgVote", "MsgPreVote")
 _NS_PER_S = 1e9
-_LEAST_TIMEOUTS = 4
+_MIN_TIMEOUTS = 4
 _TOLERANCE = 1.3
 _BURST_NS = 10_000_000
 """Requests that follow each other faster waited in a buffer, and say nothing about the timeout."""
-_LEAST_SPREAD = 3
+_MIN_SPREAD = 3
 """A declared shortest timeout is pointed out if all measured timeouts are this many times as long."""
 
 
@@ -46,11 +46,11 @@ def suggest_traits(
         lines.append(f"{node} did not respond to a request for its vote: try traits.refuses_silently = true")
 
     timeouts_s = _measure_timeouts(sent)
-    if len(timeouts_s) >= _LEAST_TIMEOUTS:
+    if len(timeouts_s) >= _MIN_TIMEOUTS:
         shortest_s, longest_s = traits.election_timeout_s
         median_s = statistics.median(timeouts_s)
         fits = shortest_s / _TOLERANCE <= median_s <= longest_s * _TOLERANCE
-        if not fits or min(timeouts_s) > _LEAST_SPREAD * shortest_s:
+        if not fits or min(timeouts_s) > _MIN_SPREAD * shortest_s:
             lines.append(f"candidates stood about every {1000 * median_s:.0f} ms: check {describe_timeouts(traits)}")
     return lines
 

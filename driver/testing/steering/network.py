@@ -40,7 +40,7 @@ FOLLOW_STREAMS = "steering: term < 0 drop optional"
 """A rule that matches nothing. With it, the monitor follows every stream from its first byte."""
 
 _POLL_S = 0.03
-_LEAST_PATIENCE_S = 15.0
+_MIN_PATIENCE_S = 15.0
 _PATIENCE_TIMEOUTS = 12
 _SHOWN_MESSAGES = 3
 _ALL_HELD = 10_000
@@ -86,7 +86,7 @@ class SteeredNetwork:
         self.has_recovered = False
         self.may_exit: set[str] = set()
         self.quiet_s = max(1.0, self.traits.election_timeout_s[0])
-        self.patience_s = max(_LEAST_PATIENCE_S, _PATIENCE_TIMEOUTS * self.traits.election_timeout_s[1])
+        self.patience_s = max(_MIN_PATIENCE_S, _PATIENCE_TIMEOUTS * self.traits.election_timeout_s[1])
 
         self._log = MessageLog(Path(cluster.folder), [host.name for host in inner.topology.hosts()])
         self.step_ns = 0

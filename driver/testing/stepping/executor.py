@@ -36,7 +36,7 @@ from raftmon.monitor.control.client import TakenMessage
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.waiting import until
 
-MOST_STEPS = 200
+MAX_STEPS = 200
 WAIT_S = 0.55
 """Duration of a step ``wait``. etcd repeats its request for a read after 0.5 s."""
 
@@ -162,7 +162,7 @@ class ScheduleExecutor:
         """Stop watching the processes."""
         self._cluster.close()
 
-    def play(self, chooser: Chooser, most_steps: int = MOST_STEPS) -> ScheduleResult:
+    def play(self, chooser: Chooser, most_steps: int = MAX_STEPS) -> ScheduleResult:
         """Run a schedule, make all logs equal again, and check the results. Raises RaftmonError if that fails."""
         result = ScheduleResult(began_ns=time.monotonic_ns())
         self.played = result

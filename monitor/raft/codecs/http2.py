@@ -39,7 +39,7 @@ _LAST_STATIC = len(_STATIC) - 1
 _FIRST_LIMIT = 4096  # SETTINGS_HEADER_TABLE_SIZE
 _LIMIT_WHEN_LOST = 1 << 16
 _LARGEST_LIMIT = 1 << 20
-_MOST_LOST = 1000
+_MAX_LOST = 1000
 _OVERHEAD = 32  # of an entry (section 4.1)
 # The cache of header blocks: their number, and the bytes of each.
 _MAX_CACHED = 1000
@@ -83,7 +83,7 @@ class HeaderFields:
 
     def __init__(self, *, names_lost: bool = False, only: frozenset[str] | None = None) -> None:
         # HPACK's dynamic table. If its earlier entries were not captured, placeholders represent them.
-        self._entries = [(f"?{number}", "") for number in reversed(range(_MOST_LOST * names_lost))]  # the newest last
+        self._entries = [(f"?{number}", "") for number in reversed(range(_MAX_LOST * names_lost))]  # the newest last
         self._sizes = [_OVERHEAD] * len(self._entries)
         self._size = sum(self._sizes)
         self._limit = _LIMIT_WHEN_LOST if names_lost else _FIRST_LIMIT

@@ -17,7 +17,7 @@ from raftmon.setup.errors import InputError
 
 @pytest.mark.slow
 def test_a_gz_bomb_is_refused_before_it_fills_the_memory(tmp_path, monkeypatch):
-    monkeypatch.setattr(source, "MOST_UNPACKED_BYTES", 4 << 20)
+    monkeypatch.setattr(source, "MAX_UNPACKED_BYTES", 4 << 20)
     path = tmp_path / "bomb.jsonl.gz"
     path.write_bytes(gzip.compress(b" " * (64 << 20)))
     with pytest.raises(InputError, match="unpacks to more than"):

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from raftmon.driver.releases.regression import (
     FEWEST_RUNS,
-    MOST_RUNS,
+    MAX_RUNS,
     ChangeVerdict,
     FaultComparison,
     combine_verdicts,
@@ -37,7 +37,7 @@ def one_fault(
     while more:
         for made, kind in zip(rows, (base, change), strict=True):
             made += [a_run(chance, *kind) for _ in range(more)]
-        found = compare_runs("halves", *rows, faults, MOST_RUNS)
+        found = compare_runs("halves", *rows, faults, MAX_RUNS)
         more = found.more
     return found
 

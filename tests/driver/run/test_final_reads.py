@@ -156,7 +156,7 @@ def test_a_log_that_is_read_again_is_not_out_of_order(tmp_path, monkeypatch, fai
 
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_of_too_many_keys_each_node_reads_others(tmp_path, monkeypatch, nodes):
-    monkeypatch.setattr(final_reads, "_MOST_CALLS_IN_ORDER", 10)
+    monkeypatch.setattr(final_reads, "_MAX_CALLS_IN_ORDER", 10)
     monkeypatch.setattr(final_reads, "_RETRY_S", 99.0)
     left = {f"n{number + 1}": 4 for number in range(nodes)}
 

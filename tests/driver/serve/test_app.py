@@ -277,7 +277,7 @@ def test_two_runs_show_each_setting_that_differs_and_the_counts_of_the_terminal(
     ],
 )
 def test_a_question_that_is_none_is_refused_and_changes_nothing(store: Path, sql: str, monkeypatch) -> None:
-    monkeypatch.setattr("raftmon.driver.serve.query.MOST_S", 0.2)
+    monkeypatch.setattr("raftmon.driver.serve.query.MAX_S", 0.2)
     run = made(store, "one")
     gc.collect()  # closes the database's writer, which then moves its journal into the file
     before = (run.path / "messages.sqlite").read_bytes()

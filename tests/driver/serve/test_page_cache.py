@@ -41,5 +41,5 @@ def test_the_page_of_a_live_run_is_not_kept(visit, monkeypatch):
 
 
 def test_the_page_that_was_visited_longest_ago_gives_way(visit, monkeypatch):
-    monkeypatch.setattr(page_cache, "_MOST_PAGES", 2)
+    monkeypatch.setattr(page_cache, "_MAX_PAGES", 2)
     assert list(map(visit, "abacab")) == [0, 1, 0, 2, 0, 3]

@@ -33,7 +33,7 @@ from raftmon.setup.topology import Link, Topology
 from tests.driver.testing.simulated_node import ANY_VALUE, KEPT_ENTRIES, TIMEOUT_S, Node, Packet
 
 _LATENCY_S = 0.002
-_LEAST_SLEEP_S = 0.1  # a coarser poll than the real one, which saves CPU
+_MIN_SLEEP_S = 0.1  # a coarser poll than the real one, which saves CPU
 _RULE = re.compile(
     r'(?:"(?P<name>[^"]*)": )?'
     r"(?P<condition>.*) (?P<verb>drop|hold|pause|delay|duplicate)\b ?(?P<argument>n?\d*)\D*(?P<count>\d*)"
@@ -389,7 +389,7 @@ def steer(world):
         return SimpleNamespace(start=lambda: world.start_thread(target, args))
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(time, "sleep", lambda seconds: world.wait(bool, max(seconds, _LEAST_SLEEP_S)))
+        patch.setattr(time, "sleep", lambda seconds: world.wait(bool, max(seconds, _MIN_SLEEP_S)))
         patch.setattr(time, "monotonic", lambda: world.now_s)
         patch.setattr(time, "monotonic_ns", world.read_clock_ns)
         patch.setattr(pending, "threading", SimpleNamespace(Event=lambda: _Ended(world), Thread=make_thread))

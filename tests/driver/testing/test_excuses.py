@@ -69,7 +69,7 @@ from raftmon.driver.testing.steering.progress import replication
 
 @pytest.fixture(autouse=True)
 def impatient_oracle(monkeypatch):
-    monkeypatch.setattr(replication, "MOST_BEATS", 8)
+    monkeypatch.setattr(replication, "MAX_BEATS", 8)
     monkeypatch.setattr(replication, "_LARGE_APPEND_BYTES", 10**9)
 
 @pytest.mark.cluster(nodes=3, attempts=3)

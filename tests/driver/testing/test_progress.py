@@ -12,10 +12,10 @@ from raftmon.adapters.etcd.codec import CODEC
 from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.driver.testing.outcomes import Stuck
 from raftmon.driver.testing.steering.messages import Message
-from raftmon.driver.testing.steering.progress.elections import MOST_LAPSES, MOST_ROUNDS
+from raftmon.driver.testing.steering.progress.elections import MAX_LAPSES, MAX_ROUNDS
 from raftmon.driver.testing.steering.progress.oracle import find_stall
 from raftmon.driver.testing.steering.progress.period import FailedWrite, QuorumPeriod, StallCause
-from raftmon.driver.testing.steering.progress.replication import MOST_BEATS
+from raftmon.driver.testing.steering.progress.replication import MAX_BEATS
 from raftmon.driver.testing.steering.progress.watch import ProgressWatch
 
 PERIOD = QuorumPeriod(
@@ -77,7 +77,7 @@ def ignore_pre_votes(recording, rounds, **request):
 
 
 def test_a_pre_candidate_that_ignores_requests_is_named_with_the_messages(recording):
-    ignore_pre_votes(recording, MOST_LAPSES)
+    ignore_pre_votes(recording, MAX_LAPSES)
 
     stall = recording.judge()
 
@@ -93,7 +93,7 @@ def test_a_pre_candidate_that_ignores_requests_is_named_with_the_messages(record
 @pytest.mark.parametrize(
     ("rounds", "request_fields", "period"),
     [
-        pytest.param(MOST_LAPSES - 1, {}, {}, id="too few"),
+        pytest.param(MAX_LAPSES - 1, {}, {}, id="too few"),
         pytest.param(9, {"delivered": False}, {}, id="dropped"),
         pytest.param(9, {}, {"traits": replace(PERIOD.traits, refuses_silently=True)}, id="silent refusals"),
         pytest.param(9, {}, {"leaving": frozenset({"n1"})}, id="removed candidate"),
@@ -116,7 +116,7 @@ def test_a_voter_that_hears_a_leader_or_a_later_term_may_ignore_requests(recordi
 
 @pytest.mark.parametrize("answer", [None, "refuse"])
 def test_a_voter_that_granted_a_pre_vote_answers_the_vote(recording, answer):
-    for term in range(3, 4 + MOST_LAPSES):
+    for term in range(3, 4 + MAX_LAPSES):
         recording.ask("n1->n2", "MsgPreVote", term, "grant", after_s=1.2)
         recording.ask("n1->n2", "MsgVote", term, answer)
 
@@ -128,7 +128,7 @@ def test_a_voter_that_granted_a_pre_vote_answers_the_vote(recording, answer):
 @pytest.mark.parametrize(("latency_s", "cause"), [(0.001, StallCause.IGNORED_REQUESTS), (1.5, None)])
 def test_a_voter_whose_response_took_a_whole_round_may_still_answer(recording, latency_s, cause):
     recording.ask("n1->n2", "MsgPreVote", 3, "refuse", after_s=1.0, latency_s=latency_s)
-    ignore_pre_votes(recording, 2 * MOST_ROUNDS)
+    ignore_pre_votes(recording, 2 * MAX_ROUNDS)
 
     stall = recording.judge()
 
@@ -137,7 +137,7 @@ def test_a_voter_whose_response_took_a_whole_round_may_still_answer(recording, l
 
 @pytest.mark.parametrize(("voters_index", "cause"), [(9, StallCause.NEEDLESS_REFUSALS), (10, None)])
 def test_only_a_better_log_is_a_reason_to_refuse_a_pre_vote(recording, voters_index, cause):
-    for _ in range(MOST_LAPSES):
+    for _ in range(MAX_LAPSES):
         recording.ask("n2->n1", "MsgPreVote", 3, after_s=0.7, index=voters_index, delivered=False)
         recording.ask("n1->n2", "MsgPreVote", 3, "refuse", after_s=0.7)
 
@@ -147,7 +147,7 @@ def test_only_a_better_log_is_a_reason_to_refuse_a_pre_vote(recording, voters_in
 
 
 def win_rounds(recording, kind, latency_s=0.001):
-    for number in range(MOST_LAPSES + 1):
+    for number in range(MAX_LAPSES + 1):
         term = 3 + number * (kind == "MsgVote")
         recording.ask("n1->n2", kind, term, "grant", after_s=1.2 - latency_s, latency_s=latency_s)
 
@@ -177,10 +177,10 @@ def split_votes(recording, terms, latency_s=0.001, first_term=3):
 
 
 def test_votes_are_not_split_for_ever(recording):
-    split_votes(recording, MOST_ROUNDS)
+    split_votes(recording, MAX_ROUNDS)
     assert recording.judge(responsive_ns=RESPONSIVE) is None
 
-    split_votes(recording, 1, first_term=3 + MOST_ROUNDS)
+    split_votes(recording, 1, first_term=3 + MAX_ROUNDS)
     stall = recording.judge(responsive_ns=RESPONSIVE)
 
     assert stall.cause is StallCause.NO_LEADER
@@ -188,20 +188,20 @@ def test_votes_are_not_split_for_ever(recording):
 
 
 def test_rounds_on_a_slow_machine_do_not_count(recording):
-    split_votes(recording, 5 * MOST_ROUNDS, latency_s=0.4)
+    split_votes(recording, 5 * MAX_ROUNDS, latency_s=0.4)
     assert recording.judge() is None
 
 
 def test_a_commit_begins_the_count_anew(recording):
-    split_votes(recording, MOST_ROUNDS - 1)
+    split_votes(recording, MAX_ROUNDS - 1)
     recording.send("n1->n2", "MsgApp", 30, commit=9)
     recording.send("n1->n2", "MsgApp", 30, commit=10)
-    split_votes(recording, MOST_ROUNDS - 1, first_term=31)
+    split_votes(recording, MAX_ROUNDS - 1, first_term=31)
     assert recording.judge() is None
 
 
 def test_a_silent_voter_is_accused_only_if_it_is_known_to_run(recording):
-    for _ in range(MOST_ROUNDS + 1):
+    for _ in range(MAX_ROUNDS + 1):
         recording.ask("n1->n2", "MsgPreVote", 3, after_s=1.2)
 
     stall = recording.judge(responsive_ns=RESPONSIVE)
@@ -219,7 +219,7 @@ def test_a_burst_of_queued_requests_is_one_round(recording):
 
 
 def test_a_candidate_that_cannot_win_waits_longer_for_the_one_that_can(recording):
-    for _ in range(2 * MOST_ROUNDS):
+    for _ in range(2 * MAX_ROUNDS):
         recording.ask("n1->n2", "MsgPreVote", 3, "refuse", after_s=1.2)
     assert recording.judge(responsive_ns=RESPONSIVE) is None
 
@@ -253,7 +253,7 @@ def test_random_timeouts_are_not_accused_at_any_latency(size, latency_s):
 
 def test_an_idle_cluster_is_not_stuck(recording):
     recording.elect()
-    recording.beat(3 * MOST_BEATS)
+    recording.beat(3 * MAX_BEATS)
     assert recording.judge() is None
 
 
@@ -267,7 +267,7 @@ def test_an_idle_cluster_is_not_stuck(recording):
 def test_a_follower_that_answers_heartbeats_catches_up(recording, lost, cause):
     recording.elect()
     recording.send("n1->n2", term=3, delivered=False, **lost)
-    recording.beat(MOST_BEATS - 1)
+    recording.beat(MAX_BEATS - 1)
     assert recording.judge() is None
 
     recording.beat(2)
@@ -283,18 +283,18 @@ def test_a_follower_that_answers_heartbeats_catches_up(recording, lost, cause):
 def test_heartbeats_count_from_the_end_of_a_transfer(recording):
     recording.elect()
     recording.send("n1->n2", "MsgSnap", 3, snapshot_index=40)
-    recording.beat(2 * MOST_BEATS)
+    recording.beat(2 * MAX_BEATS)
     receiving = {"n2": recording.messages[-1].time_ns}
     assert recording.judge(receiving_until_ns=receiving) is None
 
-    recording.beat(MOST_BEATS + 1)
+    recording.beat(MAX_BEATS + 1)
     assert recording.judge(receiving_until_ns=receiving).cause is StallCause.NO_CATCH_UP
 
 
 def test_the_heartbeats_of_many_reads_count_as_few(recording):
     recording.elect()
     recording.send("n1->n2", "MsgSnap", 3, snapshot_index=40)
-    recording.beat(20 * MOST_BEATS, every_s=0.005)
+    recording.beat(20 * MAX_BEATS, every_s=0.005)
     assert recording.judge() is None
 
 
@@ -302,7 +302,7 @@ def test_the_heartbeats_of_many_reads_count_as_few(recording):
 def test_a_leader_goes_back_after_each_refusal(recording, step):
     recording.ask("n1->n2", "MsgVote", 3, "grant", index=500)
     recording.send("n1->n2", "MsgApp", 3, index=500, last_index=501)
-    for number in range(2 * MOST_BEATS):
+    for number in range(2 * MAX_BEATS):
         recording.send("n1->n2", "MsgApp", 3, 0.3, index=500 - step * number, last_index=501)
         recording.send("n2->n1", "MsgAppResp", 3, index=500 - step * number, reject=True)
 
@@ -316,7 +316,7 @@ def test_a_slow_follower_that_advances_is_not_stuck(recording):
     recording.elect()
     recording.send("n1->n2", "MsgApp", 3, index=10, last_index=40)
     for index in range(11, 15):
-        recording.beat(MOST_BEATS - 5)
+        recording.beat(MAX_BEATS - 5)
         recording.send("n2->n1", "MsgAppResp", 3, index=index)
         recording.send("n1->n2", "MsgApp", 3, index=40, commit=index)
     assert recording.judge() is None
@@ -326,7 +326,7 @@ def test_a_slow_follower_that_advances_is_not_stuck(recording):
 def test_entries_may_wait_behind_copies_of_a_large_append(recording, size, cause):
     recording.elect()
     recording.send("n1->n2", "MsgApp", 3, index=16, last_index=17)
-    for _ in range(MOST_BEATS):
+    for _ in range(MAX_BEATS):
         recording.send("n1->n2", "MsgApp", 3, index=9, last_index=10, size=size)
         recording.send("n2->n1", "MsgAppResp", 3, index=10)
         recording.beat(4)
@@ -339,7 +339,7 @@ def test_entries_may_wait_behind_copies_of_a_large_append(recording, size, cause
 def test_a_node_in_a_later_term_tells_the_leader(recording):
     recording.elect()
     recording.send("n1->n2", "MsgApp", 3, index=10, last_index=11)
-    for _ in range(MOST_BEATS + 1):
+    for _ in range(MAX_BEATS + 1):
         recording.send("n1->n2", "MsgHeartbeat", 3, 1.2, commit=10)
         recording.ask("n2->n1", "MsgPreVote", 9)
 
@@ -352,7 +352,7 @@ def test_an_entry_that_all_have_is_committed(recording, commit, cause):
     recording.send("n1->n2", "MsgApp", 3, index=10, last_index=11, commit=10)
     recording.send("n2->n1", "MsgAppResp", 3, index=11)
     recording.send("n1->n2", "MsgApp", 3, index=11, commit=commit)
-    recording.beat(MOST_BEATS + 1)
+    recording.beat(MAX_BEATS + 1)
 
     stall = recording.judge()
 
@@ -362,7 +362,7 @@ def test_an_entry_that_all_have_is_committed(recording, commit, cause):
 @pytest.mark.parametrize(("node", "cause"), [("n1", StallCause.NO_APPEND), ("n2", None)])
 def test_a_leader_in_office_appends_writes(recording, node, cause):
     recording.elect()
-    recording.beat(MOST_BEATS + 10)
+    recording.beat(MAX_BEATS + 10)
     writes = [FailedWrite(node, seconds * 10**9, "proposal dropped") for seconds in (1, 5, 9)]
 
     stall = recording.judge(failed_writes=writes)
@@ -373,7 +373,7 @@ def test_a_leader_in_office_appends_writes(recording, node, cause):
 def test_a_stuck_group_is_named_in_the_sentence_and_in_each_message(recording):
     recording.beat(3)
     healthy = [replace(message, group="1") for message in recording.messages]
-    ignore_pre_votes(recording, MOST_ROUNDS)
+    ignore_pre_votes(recording, MAX_ROUNDS)
     stuck = [replace(message, group="2") for message in recording.messages[len(healthy) :]]
     log = Mock(list_all=lambda: [*healthy, *stuck], list_doubts=list)
     cluster = Mock(adapter=object(), codecs=(), monitor=None, alive=lambda: ["n1", "n2"], restarted=dict)

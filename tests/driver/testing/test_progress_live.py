@@ -55,7 +55,7 @@ def test_the_heal_ends_every_fault_but_the_loss_of_the_leader(raft):
 @pytest.mark.cluster(attempts=3, judge=False)
 def test_a_follower_that_gets_only_heartbeats_fails_the_heal(raft, monkeypatch):
     leader, follower, third = raft.nodes
-    monkeypatch.setattr(replication, "MOST_BEATS", 8)
+    monkeypatch.setattr(replication, "MAX_BEATS", 8)
     keep_after_heal(raft, monkeypatch, replicating(leader, third), raft.heartbeats(leader))
 
     with pytest.raises(RuleBroken, match=rf"{follower} does not catch up with {leader}(.*\n)+#\d+ {follower}->"):
@@ -70,7 +70,7 @@ def test_a_follower_that_gets_only_heartbeats_fails_the_heal(raft, monkeypatch):
 @pytest.mark.extended
 @pytest.mark.cluster(attempts=3, disks=True, configure=with_early_snapshots)
 def test_a_slow_snapshot_is_progress(raft, monkeypatch):
-    monkeypatch.setattr(replication, "MOST_BEATS", 8)
+    monkeypatch.setattr(replication, "MAX_BEATS", 8)
     follower = raft.nodes[1]
     miss_writes(raft, follower)
     disk = raft.cluster.inner.disk(follower)
@@ -87,7 +87,7 @@ def test_a_slow_snapshot_is_progress(raft, monkeypatch):
 def test_a_transfer_that_has_ended_excuses_no_follower(raft, monkeypatch, state):
     leader, follower, third = raft.nodes
     state.reach(raft)
-    monkeypatch.setattr(replication, "MOST_BEATS", 8)
+    monkeypatch.setattr(replication, "MAX_BEATS", 8)
     keep_after_heal(raft, monkeypatch, replicating(leader, third), raft.heartbeats(leader))
 
     with pytest.raises(RuleBroken, match=f"{follower} does not catch up with {leader}"):
@@ -98,7 +98,7 @@ def test_a_transfer_that_has_ended_excuses_no_follower(raft, monkeypatch, state)
 @pytest.mark.cluster(attempts=3, judge=False)
 def test_silence_is_unknown(raft, monkeypatch):
     monkeypatch.setattr(watch, "start_limit_s", lambda _asked_s: 3.0)
-    monkeypatch.setattr(watch, "MOST_ROUNDS", 1)
+    monkeypatch.setattr(watch, "MAX_ROUNDS", 1)
     keep_after_heal(raft, monkeypatch)
 
     with pytest.raises(BadVerdict, match=r"none of n\d, n\d became the leader within \d+ s, and no mess") as failure:
@@ -145,7 +145,7 @@ def test_a_rule_that_is_over_and_a_new_voter_end_the_oracles_period(cluster, mon
 @pytest.mark.extended
 def test_a_follower_that_gets_no_entries_after_the_load_is_stuck(cluster, monitor, monkeypatch):
     leader, follower = cluster.leader(), cluster.followers()[0]
-    monkeypatch.setattr(replication, "MOST_BEATS", 8)
+    monkeypatch.setattr(replication, "MAX_BEATS", 8)
     monkeypatch.setattr(under_load, "is_user_rule", lambda *_: False)  # the rule stands for a faulty leader
 
     with contextlib.closing(LoadProgress(cluster)) as progress:

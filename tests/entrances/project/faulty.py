@@ -24,7 +24,7 @@ IS_RAFT_DEAD = IS_RESTART and FLAG == "loses-raft-at-restart"  # it still redire
 IS_LOADED = threading.Event()
 LOAD_COMMANDS = 10  # of the clients, after which a bug under load strikes
 SLOW_SYNC_S = 0.25
-MOST_REFUSALS = 10
+MAX_REFUSALS = 10
 
 
 def panic(reason):
@@ -158,7 +158,7 @@ def panic_at_refusals():
         except ConnectionRefusedError:
             if peer in refusals:
                 refusals[peer] += 1
-            if refusals[peer] > MOST_REFUSALS:
+            if refusals[peer] > MAX_REFUSALS:
                 panic("dial: connection refused")
             raise
         refusals[peer] = 0

@@ -23,7 +23,7 @@ from tests.tools.soak_verdicts.checks.base import Mistake
 from tests.tools.soak_verdicts.plans import OTHER_SYSTEMS, Effect, Injection, Plan
 
 Row = dict[str, Any]
-LEAST_MS = 500
+MIN_MS = 500
 _ETCD = "etcd@3.5.30"
 _OTHERS = ("hashicorp-raft", "zookeeper", "consul", "nats", "ovsdb", "pysyncobj", "dqlite", "kafka")
 _MILD = {
@@ -190,9 +190,9 @@ def _judge_decoy(decoy: str, both: Sequence[Row], without: Sequence[Row]) -> Ite
     for row in both:
         parts = [part for phase in row["phases"] for part in phase.get("parts") or [phase]]
         own = [part for part in parts if decoy in (*part["causes"], *part.get("labels", {}).values())]
-        if growth_ms >= max(LEAST_MS, sum(phase["ms"] for phase in own) / 2):
+        if growth_ms >= max(MIN_MS, sum(phase["ms"] for phase in own) / 2):
             continue
         if parts[0] in own:
             yield Mistake("an outage is due to a decoy", row["text"])
-        elif any(phase["ms"] > LEAST_MS for phase in own):
+        elif any(phase["ms"] > MIN_MS for phase in own):
             yield Mistake("a decoy has a phase", row["text"])

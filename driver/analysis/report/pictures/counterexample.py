@@ -10,7 +10,7 @@ from raftmon.driver.analysis.report.pictures.frame import Frame, TimeAxis, label
 from raftmon.driver.analysis.report.story_values import text_of
 from raftmon.driver.checkers.anomalies import find_offender
 
-_MOST_OPERATIONS = 16
+_MAX_OPERATIONS = 16
 _LONGEST_PROCESS = 8
 _LABEL_SHARE = 0.5  # of the operations' period, added on the right
 
@@ -19,7 +19,7 @@ def draw_counterexample(counterexample: Mapping[str, Any], zero_ns: int | None) 
     """Return a figure of a counterexample in results.json. It is empty without times, or with too many operations."""
     operations = counterexample.get("operations") or ()
     has_times = all(isinstance(operation, Mapping) and "call_ns" in operation for operation in operations)
-    if counterexample.get("at_ns") is None or not has_times or not 0 < len(operations) <= _MOST_OPERATIONS:
+    if counterexample.get("at_ns") is None or not has_times or not 0 < len(operations) <= _MAX_OPERATIONS:
         return ""
 
     first_ns = min(operation["call_ns"] for operation in operations)

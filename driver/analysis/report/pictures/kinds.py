@@ -36,8 +36,8 @@ def _thin_out(items: Sequence[_Item], count: int) -> Sequence[_Item]:
     return items[:: max(1, len(items) // count)]
 
 
-_MOST_PICTURES = 4
-_MOST_TRANSACTIONS = 12
+_MAX_PICTURES = 4
+_MAX_TRANSACTIONS = 12
 _LEFT = 270  # of the boxes, which are below each other
 _RIGHT = 730
 _BOX_HEIGHT = 54
@@ -59,14 +59,14 @@ def _draw_cycles(examples: _Examples) -> str:
     for example in examples:
         graph = example.get("cycle")
         name = str(example.get("name"))
-        if isinstance(graph, Mapping) and name not in drawn and len(drawn) < _MOST_PICTURES:
+        if isinstance(graph, Mapping) and name not in drawn and len(drawn) < _MAX_PICTURES:
             drawn[name] = _draw_cycle(name, graph, [str(step) for step in example.get("steps") or ()])
     return "".join(drawn.values())
 
 
 def _draw_cycle(name: str, graph: Mapping[str, Any], steps: Sequence[str]) -> str:
     """Return a figure with a box per transaction, an arrow per dependency, and the explaining ``steps`` below."""
-    transactions = [(str(who), str(what)) for who, what in graph.get("transactions") or ()][:_MOST_TRANSACTIONS]
+    transactions = [(str(who), str(what)) for who, what in graph.get("transactions") or ()][:_MAX_TRANSACTIONS]
     edges = [
         (source, target, kind)
         for source, target, kind in graph.get("edges") or ()
@@ -123,11 +123,11 @@ def _draw_edge(source: int, target: int, kind: str) -> str:
     )
 
 
-_MOST_LOCKS = 3
-_MOST_HOLDS = 300
-_MOST_PROCESSES = 14
-_MOST_LEASES = 12
-_MOST_READS = 300
+_MAX_LOCKS = 3
+_MAX_HOLDS = 300
+_MAX_PROCESSES = 14
+_MAX_LEASES = 12
+_MAX_READS = 300
 
 
 def _draw_locks(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
@@ -143,22 +143,22 @@ def _draw_locks(operations: Sequence[Operation], examples: _Examples, zero_ns: i
         if svg := _draw_lock(lock_operations, findings, zero_ns):
             pictures.append(svg)
 
-    left_out = len(pictures) - _MOST_LOCKS
+    left_out = len(pictures) - _MAX_LOCKS
     hint = f'<p class="hint">{left_out} more locks are not drawn.</p>' if left_out > 0 else ""
-    return "".join(pictures[:_MOST_LOCKS]) + hint
+    return "".join(pictures[:_MAX_LOCKS]) + hint
 
 
 def _draw_lock(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
     """Return a picture of one lock: when each process waited for it and held it, and when two held it at once."""
     holds = holds_of(operations, Findings(), expires=any(operation.f == "guarded" for operation in operations))
     total = len(holds)
-    if total > _MOST_HOLDS:
+    if total > _MAX_HOLDS:
         # Draw only the holds around the first finding.
         finding_times_ns = [example["at_ns"] for example in examples if isinstance(example.get("at_ns"), int)]
         first_ns = min(finding_times_ns, default=holds[0].start_ns)
         position = sum(hold.start_ns < first_ns for hold in holds)
-        start = max(0, min(position - _MOST_HOLDS // 2, total - _MOST_HOLDS))
-        holds = holds[start : start + _MOST_HOLDS]
+        start = max(0, min(position - _MAX_HOLDS // 2, total - _MAX_HOLDS))
+        holds = holds[start : start + _MAX_HOLDS]
 
     frame = frame_of([operation for hold in holds for operation in hold.operations], zero_ns)
     if frame is None:
@@ -166,7 +166,7 @@ def _draw_lock(operations: Sequence[Operation], examples: _Examples, zero_ns: in
 
     bad = _indexes_in_findings(examples)
     end_ns = frame.axis.end_ns
-    processes = sorted({hold.acquire.process for hold in holds})[:_MOST_PROCESSES]
+    processes = sorted({hold.acquire.process for hold in holds})[:_MAX_PROCESSES]
     rows = {process: frame.row(f"process {process}") for process in processes}
     for hold in holds:
         acquire = hold.acquire
@@ -209,7 +209,7 @@ def _draw_leases(operations: Sequence[Operation], examples: _Examples, zero_ns: 
     wrong = {freeze(example.get("key")) for example in examples}
     leases.sort(key=has_finding, reverse=True)
 
-    drawn = leases[:_MOST_LEASES]
+    drawn = leases[:_MAX_LEASES]
     lease_ids = {freeze(grant.key) for grant in drawn}
     attached_keys = {key_of_lease.get(lease) for lease in lease_ids} - {None}
     ids = lease_ids | attached_keys
@@ -247,7 +247,7 @@ def _draw_lease(frame: Frame, grant: Operation, key: Any, operations: Sequence[O
             gone = operation.f == "keepalive" and not operation.value
             title = "keepalive answered: the lease is gone" if gone else f"{operation.f} {operation.value or ''}"
             frame.mark(y, at_ns, "bad" if operation.index in bad else "at", title)
-        elif key is not None and name == key and operation.f == "read" and reads < _MOST_READS:
+        elif key is not None and name == key and operation.f == "read" and reads < _MAX_READS:
             reads += 1
             presence = "no" if operation.value is None else "yes"
             shape = "bad" if operation.index in bad else presence
@@ -273,8 +273,8 @@ def _promised_periods(grant: Operation, operations: Sequence[Operation]) -> list
     return periods
 
 
-_MOST_ODD = 12
-_MOST_POINTS = 1500
+_MAX_ODD = 12
+_MAX_POINTS = 1500
 
 
 def _draw_sets(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
@@ -292,10 +292,10 @@ def _draw_sets(operations: Sequence[Operation], examples: _Examples, zero_ns: in
     acknowledged_ns = sorted(add.return_ns for add in adds if add.outcome is Outcome.OK and add.return_ns is not None)
     y_of = frame.plot("elements", 0, max([len(acknowledged_ns), *(len(seen) for _, seen in reads), 1]))
     if acknowledged_ns:
-        steps = _thin_out(range(len(acknowledged_ns)), _MOST_POINTS)
+        steps = _thin_out(range(len(acknowledged_ns)), _MAX_POINTS)
         frame.line(((acknowledged_ns[n], y_of(n + 1)) for n in steps), "median", "acknowledged elements")
     if len({freeze(read.key) for read, _ in reads}) == 1:  # reads of single sets cannot be compared with the sum
-        for read, seen in _thin_out(reads, _MOST_POINTS):
+        for read, seen in _thin_out(reads, _MAX_POINTS):
             frame.mark(y_of(len(seen)), read.return_ns or read.call_ns, "yes", f"a read saw {len(seen):,}")
 
     anomalous = _anomalous_adds(operations, examples)
@@ -347,11 +347,11 @@ def _anomalous_adds(operations: Sequence[Operation], examples: _Examples) -> lis
             if add is not None and add.f == "add":
                 _, names = adds.setdefault(index, (add, []))
                 names.append(str(example.get("name")))
-    return list(adds.values())[:_MOST_ODD]
+    return list(adds.values())[:_MAX_ODD]
 
 
-_MOST_SESSIONS = 40
-_MOST_WRITES = 3000
+_MAX_SESSIONS = 40
+_MAX_WRITES = 3000
 _LINE_STYLES = ("median", "p99", "maximum")  # CSS classes with different colours
 
 
@@ -365,7 +365,7 @@ def _draw_watches(operations: Sequence[Operation], examples: _Examples, zero_ns:
 
     sessions = [operation for operation in operations if operation.index in deliveries]
     sessions.sort(key=lambda session: session.index in bad, reverse=True)  # those with findings first
-    drawn = sessions[:_MOST_SESSIONS]
+    drawn = sessions[:_MAX_SESSIONS]
     frame = frame_of(drawn, zero_ns)
     if frame is None:
         return ""
@@ -374,7 +374,7 @@ def _draw_watches(operations: Sequence[Operation], examples: _Examples, zero_ns:
     first = min(revisions)
     last = max(revisions)
     y_of = frame.plot("revision", first, last)
-    for at, revision in _thin_out(_list_written_revisions(operations, first, last), _MOST_WRITES):
+    for at, revision in _thin_out(_list_written_revisions(operations, first, last), _MAX_WRITES):
         position = f'x="{frame.axis.x(at) - 1.5:.1f}" y="{y_of(revision) - 1.5:.1f}"'
         frame.parts.append(f'<rect {position} width="3" height="3" class="dot"/>')
 

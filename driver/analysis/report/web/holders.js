@@ -6,7 +6,7 @@
 function holderRows(page) {
   const { story, ink } = page;
   const LANE = 22;
-  const MOST_LANES = 12;
+  const MAX_LANES = 12;
   const REACH = 6; // pixels around a mark in which the pointer selects it
   const conflicts = story.conflicts || [];
   const toX = (time, width) => Axis.x(page.view(), width, time ?? story.end);
@@ -45,7 +45,7 @@ function holderRows(page) {
     const conflictsOf = (lane) => conflicts.filter((conflict) => conflict.lane === lane);
     const lanes = [...new Set(bars.map((bar) => bar.lane))]
       .sort((a, b) => conflictsOf(b).length - conflictsOf(a).length)
-      .slice(0, MOST_LANES)
+      .slice(0, MAX_LANES)
       .sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
     const barsOf = (lane) => bars.filter((bar) => bar.lane === lane);
     return {

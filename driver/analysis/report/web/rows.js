@@ -3,7 +3,7 @@
 /* global Axis, Subjects, formatDuration, formatTime, holderRows, leadersRow, packetsRow, strokeLine */
 
 const BAR_LANE = 20;
-const MOST_BAR_LANES = 6;
+const MAX_BAR_LANES = 6;
 const REACH = 14; // pixels around the pointer
 const CROWD = 3;
 const DASHES = [[], [7, 3], [2, 3], [9, 3, 2, 3]];
@@ -13,7 +13,7 @@ function makeBarRow(page, title, bars) {
   if (!bars.length) return null;
   const lanes = [];
   for (const bar of bars.sort((a, b) => a.start - b.start)) {
-    const free = lanes.find((lane) => lane.at(-1).stop <= bar.start) ?? lanes[MOST_BAR_LANES - 1];
+    const free = lanes.find((lane) => lane.at(-1).stop <= bar.start) ?? lanes[MAX_BAR_LANES - 1];
     if (free) free.push(bar);
     else lanes.push([bar]);
   }

@@ -3,11 +3,11 @@
 /* global Axis, Inspector, LogGrid, MessageTable, Subjects, TimeChart, ViewAddress, buildLanes, byId, listFoldedRows, listMainRows,
    listNotes, listSubjects, readOperations, setOptions */
 
-const MOST_MOMENTS = 600;
-const MOST_NODES = 32;
+const MAX_MOMENTS = 600;
+const MAX_NODES = 32;
 const COLOURS = ["ink", "faint", "line", "paper", "soft", "good", "bad", "unsure", "blue", "violet", "band", "warning"];
 
-const sortNodes = (names) => [...new Set(names)].filter(Boolean).slice(0, MOST_NODES).sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
+const sortNodes = (names) => [...new Set(names)].filter(Boolean).slice(0, MAX_NODES).sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
 
 class StoryPage {
   constructor(story) {
@@ -61,7 +61,7 @@ class StoryPage {
 
     const first = Math.min(0, states[0]?.[0] ?? 0, story.rates?.start ?? 0);
     this.limits = { from: first - 0.02, span: Math.max(story.end - first, 0.1) * 1.005 + 0.04 };
-    this.moments = Object.values(this.subjects).flat().slice(0, MOST_MOMENTS).sort((a, b) => a.t - b.t);
+    this.moments = Object.values(this.subjects).flat().slice(0, MAX_MOMENTS).sort((a, b) => a.t - b.t);
     setOptions(byId("moment"), this.moments.map(({ t, title }, n) => [`${t.toFixed(3)} s ${title}`, String(n)]));
 
     this.charts[0].rows = listMainRows(this);

@@ -6,7 +6,7 @@
 
 const OUTCOMES = ["ok", "fail", "unknown", "anomaly", "conflict"];
 const LONGEST_WAIT_S = 5; // for the messages of an operation or an election that has no end
-const MOST_LISTED = 50; // operations of an anomaly
+const MAX_LISTED = 50; // operations of an anomaly
 const formatTime = (t) => `${t.toFixed(4)} s`;
 const involves = (message, node) => message.source === node || message.target === node;
 
@@ -116,7 +116,7 @@ const Subjects = {
       fields: [["evidence", text], ...operations.map(({ t, text: what, process, logIndex }) =>
         [formatTime(t), `process ${process}: ${what}${logIndex ? `, entry ${logIndex}` : ""}`])],
       find: (table) => [
-        ...operations.slice(0, MOST_LISTED).flatMap((operation) => findOperation(table, operation)), ...findCatchUp(table, offender),
+        ...operations.slice(0, MAX_LISTED).flatMap((operation) => findOperation(table, operation)), ...findCatchUp(table, offender),
       ],
     };
   },
@@ -185,7 +185,7 @@ function listNotes(story) {
     halted?.includes(node) && [start, stop].some((edge) => edge !== null && Math.abs(edge - t) < 0.1));
   for (const { t, node, note } of story.events) if (note && !isPartOfFault(t, node)) notes.push({ t, style: "injected", text: note });
   for (const { title, operations, offender } of readAnomalies(story, readOperations(story)))
-    for (const operation of operations.slice(0, MOST_LISTED)) {
+    for (const operation of operations.slice(0, MAX_LISTED)) {
       const text = `a client${operation.node ? ` of ${operation.node}` : ""} gets its answer: ${operation.text}`;
       const t = getEnd(operation);
       if (operation === offender) notes.push({ t, style: "offender", text: `✗ ${title}: ${text}` });

@@ -17,7 +17,7 @@ from raftmon.testing import NotSetUp, note
 
 SYNC_MS = 150
 WRITE_EVERY_S = 0.04
-MOST_WRITERS = 32
+MAX_WRITERS = 32
 CHANGES = 6
 CHANGE_S = 5.0
 OVERTAKING_WRITES = 10
@@ -66,7 +66,7 @@ def call_while_busy(crossing, leader, call):
         crossing.declared.pad(crossing.cluster, leader, 1)
         start_times_s.append(began_s)
 
-    with ThreadPoolExecutor(MOST_WRITERS) as pool:
+    with ThreadPoolExecutor(MAX_WRITERS) as pool:
         device.behave(disk.DiskBehaviour(fsync_ms=SYNC_MS))
         calling = pool.submit(call)
         while wait([calling], WRITE_EVERY_S).not_done:

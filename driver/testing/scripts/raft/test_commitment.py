@@ -25,7 +25,7 @@ _STALE_ENTRIES = 7  # more than two new leaders append with their first writes
 _LARGEST_VALUE = 200_000
 _GAP_S = 0.4  # between two writes, so that a timeout cannot end both at once
 _RACE_NS = 30_000_000  # a server may end a write as it appends another entry at that index, just before it sends that
-_MOST_ROUNDS = 4
+_MAX_ROUNDS = 4
 
 
 def test_leader_alone_commits_nothing(raft: TestRaft) -> None:
@@ -301,7 +301,7 @@ def _check_unacknowledged(
 
     ``overwrite`` takes the successor's last append, and returns the leader's message that decides on the last write.
     """
-    for number in range(_MOST_ROUNDS):
+    for number in range(_MAX_ROUNDS):
         old = raft.leader
         orphans, append = _replace_leader(raft, count, is_urgent=bool(number))
         decision = overwrite(raft, orphans, append)

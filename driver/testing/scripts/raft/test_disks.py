@@ -47,7 +47,7 @@ _SYNCS_OF_DOWNLOAD = 2
 _UNANSWERED = 5
 _CRASH_WINDOW_S = 0.3
 """A call to the disk lasts this long, so that a kill falls inside it."""
-_MOST_CRASHES = 8
+_MAX_CRASHES = 8
 _TORN_VALUE = "x" * 120_000
 _TORN_PAGES = CutShare(keep=1.0, torn=0.07)
 """Few pages are torn, so that the node most likely finds the beginning of the append."""
@@ -211,7 +211,7 @@ def test_crash_during_snapshot(raft: TestRaft) -> None:
     miss_writes(raft, follower)
 
     crashes = 0
-    while crashes < _MOST_CRASHES and _crash_in_sync(raft, follower, crashes + 1):
+    while crashes < _MAX_CRASHES and _crash_in_sync(raft, follower, crashes + 1):
         crashes += 1
         snapshot = raft.expect(snapshots, delivered, after=0)
         with explain_failure(f"{follower} crashed in sync {crashes} of a snapshot's installation", snapshot):
@@ -259,7 +259,7 @@ def test_torn_append_is_repaired(raft: TestRaft) -> None:
     """
     follower = raft.nodes[1]
     occasion = f"after a power cut had torn an append of {follower}"
-    for _ in range(_MOST_CRASHES):
+    for _ in range(_MAX_CRASHES):
         append, lost_bytes = _tear_append(raft, follower)
         with explain_failure(occasion, append):
             raft.require_progress()

@@ -24,7 +24,7 @@ pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _ORPHANS = 5  # more than a new leader appends with its first write
 _MANY_RESPONSES = 20
-_MOST_ROUNDS = 4
+_MAX_ROUNDS = 4
 
 
 def test_gap_refused(raft: TestRaft) -> None:
@@ -166,7 +166,7 @@ def test_leader_keeps_its_entries(raft: TestRaft) -> None:
 
 def test_lost_append_is_repeated(raft: TestRaft) -> None:
     """A leader sends an entry again until every follower has it, even after the commit (3.5)."""
-    for _ in range(_MOST_ROUNDS):
+    for _ in range(_MAX_ROUNDS):
         index = _lose_append(raft)
         ack = raft.sent(f"source {raft.nodes[1]} MsgAppResp index >= {index}", accepted, within_s=raft.patience_s)
         if ack is None or (ack.index == index and ack.term <= raft.term):

@@ -30,7 +30,7 @@ _MANY_MESSAGES = 10
 _RACE_NS = 40_000_000  # responses that are closer together may have waited in one buffer
 _IGNORED_MESSAGES = 6
 _MANY_ELECTIONS = 5
-_MOST_ROUNDS = 5
+_MAX_ROUNDS = 5
 
 
 def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
@@ -193,7 +193,7 @@ def test_old_candidate_refused(raft: TestRaft) -> None:
     raft.stand(*raft.nodes)
 
     is_certain = not raft.traits.refuses_silently  # a silent node may have stalled, and not handled the later term
-    for _ in range(_MOST_ROUNDS):
+    for _ in range(_MAX_ROUNDS):
         later = _deliver_old_request(raft, voter, candidate, behind)
         released_ns = raft.now()
         # It is harmless to repeat the vote of the later term.

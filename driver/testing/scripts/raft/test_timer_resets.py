@@ -54,7 +54,7 @@ _EARLY_TO_BREAK = 3  # a busy machine can make single elections look early
 _PREDICTED_EARLY = 8  # fewer than two occur instead in 1 of 300 series, so a broken rule also needs a lull
 _MANY_ELECTIONS = 20
 _PREDICTED_IN_TIME = 5  # and as many again for each late election, which a busy machine can cause
-_MOST_ROUNDS = 8
+_MAX_ROUNDS = 8
 _TERMS_AHEAD = 5
 _SILENT_TIMEOUTS = 3
 _WATCH_PATIENCES = 8
@@ -155,7 +155,7 @@ def test_refused_append_resets_timer(raft: TestRaft) -> None:
         not_applicable("a leader has separate heartbeats, which no follower refuses")
 
     early: list[EarlyElection] = []
-    for _ in range(_MOST_ROUNDS):
+    for _ in range(_MAX_ROUNDS):
         leader, follower, third = raft.nodes
         raft.only(replication(leader, third), raft.heartbeats(leader))
         raft.write(leader)

@@ -30,7 +30,7 @@ from raftmon.driver.testing.steering.conditions import (
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.network import ANY
-from raftmon.driver.testing.steering.progress.elections import MOST_LAPSES, ROUND_GAP, Elections
+from raftmon.driver.testing.steering.progress.elections import MAX_LAPSES, ROUND_GAP, Elections
 from raftmon.driver.testing.steering.progress.period import QuorumPeriod, thin_out
 from raftmon.driver.testing.steering.progress.rounds import Exchange, pair_exchanges
 
@@ -39,7 +39,7 @@ pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 _SILENT_TERMS = 3
 _OWN_ROUNDS = 3
 _MISSED_TIMEOUTS = 5  # for so many of its longest timeouts, a node must show that it runs and not stand
-_MOST_SERIES = 6  # a node with ten possible timeouts draws the same one so often in 1 of 100,000 tests
+_MAX_SERIES = 6  # a node with ten possible timeouts draws the same one so often in 1 of 100,000 tests
 _TIMEOUTS_PER_NODE = 5
 _SAME_TIMEOUT = 0.05  # the relative difference up to which two measured timeouts count as equal
 _JITTER_S = 0.01  # how far apart most measurements of one timeout are, even on a busy machine
@@ -112,7 +112,7 @@ def test_timeouts_are_random(raft: TestRaft) -> None:
     """
     series: dict[str, list[list[float]]] = {node: [] for node in raft.nodes}
     suspects = list(raft.nodes)
-    for number in range(_MOST_SERIES):
+    for number in range(_MAX_SERIES):
         if number and raft.has_pre_vote:  # a node may keep one timeout for a whole term
             raft.elect(raft.leader)
             raft.settle()
@@ -229,7 +229,7 @@ def test_leaderless_node_answers(raft: TestRaft) -> None:
 
     raft.need(raft.within(is_decided, 2 * raft.patience_s), "some requests got no response, but too few to be sure")
     responses = raft.peek("MsgPreVoteResp", after=raft.step_ns)
-    raft.kept(f"each node answered {MOST_LAPSES} rounds of each other one between its own rounds", responses[-1])
+    raft.kept(f"each node answered {MAX_LAPSES} rounds of each other one between its own rounds", responses[-1])
 
 
 def _answers_all(raft: TestRaft, exchanges: list[Exchange]) -> bool:
@@ -237,7 +237,7 @@ def _answers_all(raft: TestRaft, exchanges: list[Exchange]) -> bool:
     for link in itertools.permutations(raft.nodes, 2):
         on_link = [one for one in exchanges if (one.request.source, one.request.target) == link]
         series = itertools.groupby(on_link, lambda one: one.response is not None)
-        if not any(is_answered and len(list(run)) >= MOST_LAPSES for is_answered, run in series):
+        if not any(is_answered and len(list(run)) >= MAX_LAPSES for is_answered, run in series):
             return False
     return True
 

@@ -19,9 +19,9 @@ from raftmon.driver.testing.steering.progress.rounds import REQUEST_KINDS, Excha
 from raftmon.monitor.raft.message import LEADER_KINDS
 from raftmon.setup.util.numeric_order import sort_numerically
 
-MOST_LAPSES = 3
+MAX_LAPSES = 3
 """In so many rounds, one node must fail to do its part. A broken connection or a late heartbeat explains two."""
-MOST_ROUNDS = 20
+MAX_ROUNDS = 20
 """A candidate wins a fair round with a chance of at least 1/2, so it loses so many in less than 1 of 10**6 cases."""
 ROUND_GAP = 0.8
 """Requests that are closer than this share of the shortest election timeout count as one round."""
@@ -77,7 +77,7 @@ class Elections:
                 proofs[request.id] = [leaderless, request, passed]
 
         ignored = thin_out((proof[1] for proof in proofs.values()), self._gap_ns)
-        if len(ignored) >= MOST_LAPSES:
+        if len(ignored) >= MAX_LAPSES:
             leaderless = proofs[ignored[0].id][0]
             shown = "asked for votes itself" if leaderless.kind in REQUEST_KINDS else "granted a pre-vote"
             sentence = (
@@ -127,7 +127,7 @@ class Elections:
                 proofs[request.id] = [own, request, response]
 
         refused = thin_out((proof[1] for proof in proofs.values()), self._gap_ns)
-        if len(refused) >= MOST_LAPSES:
+        if len(refused) >= MAX_LAPSES:
             sentence = (
                 f"{voter} refused {candidate} a pre-vote in {len(refused)} rounds, although it has no leader, "
                 "an earlier term and no better log"
@@ -141,7 +141,7 @@ class Elections:
         for candidate, rounds in self._rounds.items():
             wasted = {one.first.id: one for one in rounds if self._is_wasted(one)}
             requests = thin_out((one.first for one in wasted.values()), self._gap_ns)
-            if len(requests) >= MOST_LAPSES:
+            if len(requests) >= MAX_LAPSES:
                 last = wasted[requests[-1].id]
                 assert last.following is not None
                 won, step = ("pre-votes", "ask for votes") if last.first.kind == "MsgPreVote" else ("votes", "lead")
@@ -173,7 +173,7 @@ class Elections:
     # The bound on all rounds.
 
     def _find_endless_rounds(self) -> Iterator[Stall]:
-        if all(len(rounds) < MOST_ROUNDS for rounds in self._rounds.values()):
+        if all(len(rounds) < MAX_ROUNDS for rounds in self._rounds.values()):
             return
         commits_ns = _list_commit_times(self._messages)
         reigns = _list_reigns(self._messages)
@@ -215,8 +215,8 @@ class Elections:
         refusers = {response.source for response in last.responses if response.reject}
         for node in refusers:
             if node not in self._rounds or _log_end(self._rounds[node][-1].first) > _log_end(last.first):
-                return MOST_ROUNDS * len(self._period.nodes)
-        return MOST_ROUNDS
+                return MAX_ROUNDS * len(self._period.nodes)
+        return MAX_ROUNDS
 
     def _explain_rounds(self, candidate: str, rounds: Sequence[Round]) -> Stall:
         """Return the stall of a candidate that lost these rounds. It names the voter that did the least for it."""

@@ -9,13 +9,13 @@ from raftmon.driver.testing.steering.progress.period import RESPONSE_KINDS, Quor
 from raftmon.driver.testing.steering.progress.rounds import REQUEST_KINDS
 from raftmon.monitor.raft.message import LEADER_KINDS
 
-MOST_BEATS = 60
+MAX_BEATS = 60
 """So many messages may show a node alive while nothing advances."""
 _BEAT_GAP_NS = 250_000_000
 """Closer messages count as one: each read may cause a heartbeat, and a transport may back off for 10 s."""
 _LARGE_APPEND_BYTES = 64 * 1024
 """Copies of such appends may fill a connection, while heartbeats overtake the queued entries on another one."""
-_MOST_FAILED_WRITES = 3
+_MAX_FAILED_WRITES = 3
 
 
 class Reign:
@@ -71,7 +71,7 @@ class Reign:
         ]
 
     def _count_beats(self, messages: Iterable[Message], since_ns: int) -> list[Message]:
-        """Return those of the messages that count towards ``MOST_BEATS``: the leader led before and after them."""
+        """Return those of the messages that count towards ``MAX_BEATS``: the leader led before and after them."""
         large = (sent for sent in self._sent if sent.kind == "MsgApp" and sent.size >= _LARGE_APPEND_BYTES)
         since_ns = max(since_ns, self._period.began_ns, *(append.time_ns for append in large))
         until_ns = self._sent[-1].time_ns
@@ -93,7 +93,7 @@ class Reign:
         since_ns = max(self._period.receiving_until_ns.get(follower, 0), *(step.time_ns for step in steps))
 
         beats = self._count_beats((message for message in self._received if message.source == follower), since_ns)
-        if len(beats) >= MOST_BEATS:
+        if len(beats) >= MAX_BEATS:
             yield self._explain_lag(follower, beats, to_follower)
 
     def _explain_lag(self, follower: str, beats: Sequence[Message], to_follower: Sequence[Message]) -> Stall:
@@ -138,7 +138,7 @@ class Reign:
             return
 
         beats = self._count_beats(self._sent, max(ack.time_ns for ack in stored))
-        if len(beats) >= MOST_BEATS:
+        if len(beats) >= MAX_BEATS:
             sentence = (
                 f"{self.leader}, leader of term {self.term}, has not committed its entry {index} after "
                 f"{len(beats)} heartbeats, although {', '.join(self._followers)} acknowledged it"
@@ -152,12 +152,12 @@ class Reign:
         appended = next((sent for sent in self._sent if _highest_index(sent) == last_index), self._sent[0])
         writes = self._period.failed_writes
         failed = [write for write in writes if write.node == self.leader and write.time_ns > appended.time_ns]
-        if len(failed) < _MOST_FAILED_WRITES:
+        if len(failed) < _MAX_FAILED_WRITES:
             return
 
         responses = (message for message in self._received if message.kind in RESPONSE_KINDS)
         beats = self._count_beats(responses, failed[0].time_ns)
-        if len(beats) >= MOST_BEATS:
+        if len(beats) >= MAX_BEATS:
             sentence = (
                 f"{self.leader}, leader of term {self.term}, appended none of {len(failed)} writes while it got "
                 f"{len(beats)} responses to its heartbeats; the last write ended with: {failed[-1].error}"

@@ -11,7 +11,7 @@ from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.testing.outcomes import BadVerdict, Ending, Stuck
 from raftmon.driver.testing.steering.messages import Message, MessageLog, Transfer
-from raftmon.driver.testing.steering.progress.elections import MOST_ROUNDS
+from raftmon.driver.testing.steering.progress.elections import MAX_ROUNDS
 from raftmon.driver.testing.steering.progress.oracle import find_stall
 from raftmon.driver.testing.steering.progress.period import FailedWrite, QuorumPeriod
 from raftmon.monitor.raft.variant import Variant
@@ -19,7 +19,7 @@ from raftmon.setup.process.limits import start_limit_s
 
 _CHECK_EVERY_S = 2.0
 _STATUS_S = 1.0
-_MOST_TRANSFERS = 3
+_MAX_TRANSFERS = 3
 
 
 class NoProgress(BadVerdict):
@@ -54,7 +54,7 @@ class ProgressWatch:
             traits=traits,
             variant=(codec and codec.variant) or Variant(),
         )
-        rounds_s = MOST_ROUNDS * traits.election_timeout_s[1]
+        rounds_s = MAX_ROUNDS * traits.election_timeout_s[1]
         self.patience_s = max(start_limit_s(cluster.spec.start_timeout_s), rounds_s)
         self._cluster = cluster
         self._log = log
@@ -120,7 +120,7 @@ class ProgressWatch:
         for node in self.period.nodes:
             own = [snapshot for snapshot in snapshots if snapshot.target == node]
             transfer = self._log.find_transfer(own[-1]) if own else None
-            if transfer is None or sum(snapshot.time_ns >= self.period.began_ns for snapshot in own) > _MOST_TRANSFERS:
+            if transfer is None or sum(snapshot.time_ns >= self.period.began_ns for snapshot in own) > _MAX_TRANSFERS:
                 continue
             if transfer.answered_ns is not None:
                 until_ns[node] = max(transfer.answered_ns, until_ns.get(node, 0))

@@ -182,7 +182,7 @@ def test_a_snapshot_is_followed_by_its_database_and_gets_more_time(peer, peers, 
 
 
 def test_only_the_newest_proposals_wait_for_a_leader(peers, connections, monkeypatch):
-    monkeypatch.setattr("raftmon.adapters.etcd.editing.agent._MOST_PROPOSALS", 2)
+    monkeypatch.setattr("raftmon.adapters.etcd.editing.agent._MAX_PROPOSALS", 2)
 
     for _ in range(3):
         peers.post("n1", PROPOSAL)

@@ -19,7 +19,7 @@ Row = dict[str, Any]
 OBSERVED = "observed.json"
 _STARTUP_S = 2.0
 """A process that is paused this soon after its start may not listen yet."""
-_LEAST_WAIT_S = 0.04
+_MIN_WAIT_S = 0.04
 """``explain`` reports no shorter stall."""
 _KINDS_OF_LINKS = {
     "loss": Kind.CUT, "reject": Kind.REJECTING, "delay": Kind.SLOW, "rate": Kind.NARROW, "duplicate": Kind.DUPLICATING,
@@ -146,7 +146,7 @@ class Evidence:
         for one, other in itertools.pairwise(stretch for stretch in stretches if stretch.node == member):
             span = Span(self._to_s(one.first_ns), self._to_s(other.first_ns))
             waited_s = round((other.waited_ns - one.waited_ns) / 1e9, 2)
-            if one.pid == other.pid and span.end_s > 0 and waited_s >= _LEAST_WAIT_S:
+            if one.pid == other.pid and span.end_s > 0 and waited_s >= _MIN_WAIT_S:
                 yield CpuWait(member, waited_s, span)
 
     def _list_statuses(self, member: str) -> Iterator[Status]:

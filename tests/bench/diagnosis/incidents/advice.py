@@ -22,8 +22,8 @@ from tests.bench.diagnosis.incidents.member import Member
 from tests.bench.diagnosis.incidents.record import SCRATCH, create_lab, record
 from tests.bench.diagnosis.incidents.score import explain
 
-_MOST_AGE_S = 20
-_MOST_LINES = 14
+_MAX_AGE_S = 20
+_MAX_LINES = 14
 _COMMAND = re.compile(r"`((?!raftmon|or )[a-z][^`]*)`")
 _METRIC = re.compile(r"\betcd_[a-z_]+")
 
@@ -36,7 +36,7 @@ def _run_on(member: Member, command: str) -> None:
     with in_namespace(member.name):
         argv = [*member.wrapper, "timeout", "--signal=INT", "12", "sh", "-c", command]
         done = subprocess.run(argv, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-    print(f"{member.name}$ {command}", *(f"    {line}" for line in done.stdout.splitlines()[-_MOST_LINES:]), sep="\n")
+    print(f"{member.name}$ {command}", *(f"    {line}" for line in done.stdout.splitlines()[-_MAX_LINES:]), sep="\n")
 
 
 def _follow(lab: Lab, advice: str) -> None:
@@ -61,7 +61,7 @@ def main() -> int:
         resolve(server)  # a sandbox cannot download it
     sandbox.enter()
 
-    incident = replace(incident, age_s=min(incident.age_s, _MOST_AGE_S))
+    incident = replace(incident, age_s=min(incident.age_s, _MAX_AGE_S))
     lab = create_lab(incident)
     (SCRATCH / "captures").mkdir()
     recording = record(incident, lab, SCRATCH / "captures")

@@ -8,7 +8,7 @@ from typing import Any
 from tests.bench.diagnosis.incidents.cases import HEALTHY, Incident
 from tests.bench.diagnosis.incidents.record import Recording
 
-MOST_CAUSES = 3
+MAX_CAUSES = 3
 ACCEPTED_CAUSES = {
     "host-down": {"unreachable"},
     "process-down": {"dead"},
@@ -84,7 +84,7 @@ def judge(incident: Incident, recording: Recording, answer: dict[str, Any] | Non
 
     first = answer["findings"][0]
     causes = {first["cause"], *first["alternatives"]}
-    if causes <= _SYMPTOMS or len(causes) > MOST_CAUSES:
+    if causes <= _SYMPTOMS or len(causes) > MAX_CAUSES:
         return Outcome.NOT_KNOWN
     if not causes & ACCEPTED_CAUSES[incident.cause]:
         return Outcome.WRONG_CAUSE

@@ -66,7 +66,7 @@ def test_signals_of_raftmon_are_not_failures(group, tmp_path, timed_out, verdict
 
 
 def test_too_many_reports_are_unknown(group, tmp_path, monkeypatch):
-    monkeypatch.setattr(journal, "MOST_REPORTS", 3)
+    monkeypatch.setattr(journal, "MAX_REPORTS", 3)
     application = spawn(group, "yes raftmon: holder x | head -9")
     application.wait()
     assert application.actions == 3

@@ -21,7 +21,7 @@ from raftmon.driver.search.api.spec_loader import declared_api
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
 
-MOST_LINES = 50
+MAX_LINES = 50
 
 
 @pytest.mark.parametrize("name", ["nats-raised-limit", "nats-two-limits", "nats-deleted-back", "kafka-old-retention"])
@@ -30,7 +30,7 @@ def test_the_script_of_a_known_fault_is_short_python(name: str) -> None:
     known = next(one for one in known_faults(system) if one.name == name)
     text = script_of(declared_api(system), known.program)
     compile(text, name, "exec")
-    assert len(text.splitlines()) <= MOST_LINES
+    assert len(text.splitlines()) <= MAX_LINES
     assert "raftmon" not in text
 
 
@@ -143,7 +143,7 @@ def test_a_script_on_real_servers_tells_right_data_from_wrong(
     system: str, server: str, steps: list[dict[str, object]], held: str
 ) -> None:
     text = script_of(declared_api(system), program_of({"steps": steps}))
-    assert len(text.splitlines()) <= MOST_LINES
+    assert len(text.splitlines()) <= MAX_LINES
     # The control needs no faults, and a restart costs as much as the start.
     control = script_of(declared_api(system), program_of({"steps": [step for step in steps if "fault" not in step]}))
     without_data = control.replace("range(30)", "range(1)").replace(f"!= {held}", "!= {}")
@@ -200,7 +200,7 @@ def test_a_script_of_redis_compares_all_that_the_search_compares(more: str, show
         for name in requests
     ]
     text = script_of(api, program_of({"steps": steps}))
-    assert len(text.splitlines()) <= MOST_LINES
+    assert len(text.splitlines()) <= MAX_LINES
     text = text.replace("until = time.time() + 30", f"db.wait(2, 0); {more}; db.wait(2, 0); until = time.time() + 3")
     ran = run_script(text, resolve("redis@7.0.15").path)
     assert (ran.finished, ran.shows) == (True, shows), ran.printed

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from raftmon.driver.run.faults.registry import fault_kind, fault_kinds
 from raftmon.driver.run.faults.schedule import fault_text, plan_faults
 from raftmon.driver.search.corpus import Corpus
-from raftmon.driver.search.faults.generator import MOST_FAULTS, POOL, TRIGGERS, FaultGenerator, Schedule
+from raftmon.driver.search.faults.generator import MAX_FAULTS, POOL, TRIGGERS, FaultGenerator, Schedule
 
 KNOWN = [one for one in POOL if one[0] in fault_kinds()]
 
@@ -26,7 +26,7 @@ def chain(seed: int, length: int, triggers: tuple[str, ...] = TRIGGERS) -> list[
 @given(st.integers(0, 10_000))
 def test_every_schedule_fits_its_trial_and_reads_as_an_option(seed: int) -> None:
     for schedule in chain(seed, 20):
-        assert 1 <= len(schedule.faults) <= MOST_FAULTS
+        assert 1 <= len(schedule.faults) <= MAX_FAULTS
         for fault in schedule.faults:
             assert 0 <= fault.start_s < fault.stop_s <= 3.0 + 1e-9, fault
             assert fault.stop_s - fault.start_s >= 0.04
@@ -41,7 +41,7 @@ def test_the_same_seed_draws_the_same() -> None:
 
 def test_mutation_reaches_triggers_and_every_number_of_faults() -> None:
     seen = [schedule for seed in range(40) for schedule in chain(seed, 30)]
-    assert {len(schedule.faults) for schedule in seen} == set(range(1, MOST_FAULTS + 1))
+    assert {len(schedule.faults) for schedule in seen} == set(range(1, MAX_FAULTS + 1))
     waits = {fault.when for schedule in seen for fault in schedule.faults}
     assert {None, *TRIGGERS} <= waits
     assert {"MsgVote nth 2", "MsgApp nth 99", "MsgApp nth 101"} <= waits, "moved by one message"

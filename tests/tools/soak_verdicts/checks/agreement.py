@@ -13,7 +13,7 @@ from tests.tools.soak_verdicts.outputs import Outputs, contains, unwrap
 
 _VERDICT_BY_STATUS = {0: "valid", 1: "invalid", 2: "unknown"}
 _INCIDENT = re.compile(r"served no client for")
-_MOST_INCIDENTS = {"summary": 4, "check": 4, "explain": 20, "timeline": None, "report": None}
+_MAX_INCIDENTS = {"summary": 4, "check": 4, "explain": 20, "timeline": None, "report": None}
 _CLAIMS_OF_AVAILABILITY = ("consistent and available", "served throughout", "served all the time")
 
 
@@ -78,7 +78,7 @@ def _compare_incidents(outputs: Outputs) -> Iterator[Mistake]:
     incidents = outputs.results["incidents"]
     ranked = sorted(incidents, key=lambda each: (each["node"] is not None, not each["at_least"], -each["ms"]))
     for name, text in outputs.list_texts().items():
-        wanted = ranked[: _MOST_INCIDENTS[name]]
+        wanted = ranked[: _MAX_INCIDENTS[name]]
         if all(each["node"] is None for each in wanted):  # the longest of a node always has a place
             wanted[-1:] = [each for each in ranked if each["node"]][:1] or wanted[-1:]
         lines = [each["text"] for each in wanted]
