@@ -40,23 +40,26 @@ def format_csv_lines(rows: Iterable[sqlite3.Row], reader: MessageReader) -> Iter
     while batch := list(islice(remaining, _BATCH_ROWS)):
         if len(templates) > _MAX_TEMPLATES:
             templates.clear()
-        operations = reader.select_operations([row[_ID] for row in batch if row[_ENTRIES]])
+        contents = _list_contents(batch, reader)
+        unknown = {content: row for content, row in zip(contents, batch, strict=True) if content not in templates}
+        operations = reader.select_operations([row[_ID] for row in unknown.values() if row[_ENTRIES]])
+        for content, row in unknown.items():
+            templates[content] = _make_template(reader.read(row, operations.get(row[_ID], ())))
 
         lines = []
-        for row in batch:
-            cells = row[:]
-            number, source, target, *position, channel, first, last, size, time_ns = _read_varying(cells)
-            own_operations = operations.get(number, ())
-            # The description of a snapshot also has the end of its transfer.
-            content = number if cells[_SNAPSHOT] else (_read_content(cells), own_operations)
-            template = templates.get(content)
-            if template is None:
-                template = templates[content] = _make_template(reader.read(row, own_operations))
-
+        for content, row in zip(contents, batch, strict=True):
+            number, source, target, *position, channel, first, last, size, time_ns = _read_varying(row[:])
             at_s = round((time_ns - reader.zero_ns) / 1e9, 6)
             link = _quote(source), _quote(target)
-            lines.append(template % (number, at_s, *link, *position, _quote(channel), first, last, size, time_ns))
+            cells = (number, at_s, *link, *position, _quote(channel), first, last, size, time_ns)
+            lines.append(templates[content] % cells)
         yield "".join(lines)
+
+
+def _list_contents(rows: list[sqlite3.Row], reader: MessageReader) -> list[object]:
+    """Return equal keys for messages of the same content. A snapshot's description also has the end of its transfer."""
+    runs = reader.select_entry_runs([row[_ID] for row in rows if row[_ENTRIES]])
+    return [row[_ID] if row[_SNAPSHOT] else (_read_content(row[:]), runs.get(row[_ID])) for row in rows]
 
 
 def _make_template(message: dict[str, Any]) -> str:
