@@ -13,6 +13,7 @@ import msgspec
 
 from raftmon.driver.histories.outage import Outage
 from raftmon.driver.quantities import counted, enumerated, format_duration
+from raftmon.monitor.raft.message import name_group
 from raftmon.setup.util.grouping import group_pairs
 
 SHOWN_INCIDENTS = 4
@@ -96,12 +97,14 @@ class Incident(Outage):
     Only a diagnosis has ``remarks``: what the packets add, such as the entries that a node fell behind. An outage of
     the cluster has ``only_asked`` if the clients tried just that node, as with ``--pin``. Others may have served them.
     It has ``cut_off_hosts`` if only those client hosts asked, and they were cut off. The cluster may have been healthy.
+    Without clients, it has the ``group`` that lacked a leader if there are several.
     """
 
     phases: tuple[Phase, ...]
     remarks: tuple[str, ...] = ()
     only_asked: str | None = None
     cut_off_hosts: tuple[str, ...] = ()
+    group: str = ""
 
     @property
     def causes(self) -> tuple[str, ...]:
@@ -135,7 +138,9 @@ class Incident(Outage):
         return text
 
     def _describe_lack(self) -> str:
-        return f"{enumerated(self.cut_off_hosts)} got no response" if self.cut_off_hosts else super()._describe_lack()
+        if self.cut_off_hosts:
+            return f"{enumerated(self.cut_off_hosts)} got no response"
+        return super()._describe_lack() + name_group(self.group, "in")
 
     def __str__(self) -> str:
         return self.format_among(())
@@ -170,7 +175,7 @@ class Incident(Outage):
         """Return the fields, with ``ms`` and the first line as ``text``."""
         phases = list(map(_format_phase, self.phases))
         row = {**asdict(self), "ms": self.ms, "text": self.describe(), "causes": self.causes, "phases": phases}
-        for name in ("remarks", "cut_off_hosts"):
+        for name in ("remarks", "cut_off_hosts", "group"):
             if not row[name]:
                 del row[name]
         return row

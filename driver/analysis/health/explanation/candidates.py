@@ -98,7 +98,8 @@ def list_look_alikes(traffic: PeerTraffic, observation: Observation, cause: Caus
 
     # These only restate their observation.
     if cause is Cause.MISSING:
-        yield from (Cause.UNREACHABLE, Cause.MOVED if observation.sign is Sign.ABSENT else Cause.PAUSED)
+        yield Cause.UNREACHABLE
+        yield from (Cause.MOVED,) if observation.sign is Sign.ABSENT else (Cause.DEAD, Cause.PAUSED)
     if cause is Cause.UNEXPLAINED:
         yield from (Cause.REFUSED, Cause.PACKET_LOSS, Cause.DEAD)
     if cause is Cause.BEHIND and observation.sign is Sign.LATE_DELIVERIES:

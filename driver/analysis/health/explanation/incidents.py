@@ -44,7 +44,8 @@ def find_incidents(traffic: PeerTraffic, explanations: list[Explanation], *, has
     )
     investigation = Investigation(account, read_packets(account, traffic.database), traffic.database)
     outages = _list_outages(traffic, explanations, raft.tenures, sees_all=has_lost_quorum or not traffic.capture_point)
-    incidents = map(investigation.explain, outages)
+    group = traffic.groups[0] if len(traffic.groups) > 1 else ""
+    incidents = (replace(investigation.explain(each), group=group) for each in outages)
     return order_incidents(replace(each, node=each.node and traffic.shorten(each.node)) for each in incidents)
 
 

@@ -69,12 +69,15 @@ def find_stragglers(traffic: PeerTraffic) -> Iterator[Observation]:
     for replication in traffic.replications:
         member, term = replication.follower, replication.requests.period
         link = (replication.leader, member)
-        commits = traffic.commits.during(term)
-        acked_s = np.minimum(traffic.matches[member].find_times(commits.index), term.end_s)
+        if not (match := traffic.matches[member]):
+            continue
+        # On a connection from before the capture, the responses of some systems state no index.
+        commits = traffic.commits.during(term if traffic.is_etcd else Interval(match.period.start_s, np.inf).clip(term))
+        acked_s = np.minimum(match.find_times(commits.index), term.end_s)
         is_late = acked_s - commits.time_s >= KEEPALIVE_S
         for late in commits[is_late].split(np.inf, commits[~is_late]):
             period = Interval(late.period.start_s, float(acked_s[commits.index.searchsorted(late.index[-1])]))
-            if period.length_s >= CATCH_UP_S and traffic.matches[member]:
+            if period.length_s >= CATCH_UP_S:
                 yield from classify_lag(traffic, Sign.LACKS_ENTRIES, link, period, late)
 
 

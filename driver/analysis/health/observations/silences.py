@@ -39,7 +39,8 @@ def find_silences(traffic: PeerTraffic) -> Iterator[Observation]:
         gaps = traffic.signs_of_life[member].find_gaps(traffic.period, STALL_S / 2)
         gaps = [gap for gap in gaps if not is_starting(traffic, member, gap)]
         parts = (part for gap in gaps for part in _divide_at_exit(traffic, member, gap))
-        silences = list(_follow_up([_end_when_unasked(traffic, _begin_when_asked(traffic, part)) for part in parts]))
+        asked = (each for part in parts for each in _begin_when_asked(traffic, part))
+        silences = list(_follow_up([_end_when_unasked(traffic, each) for each in asked]))
         yield from silences
         if all(each.period.end_s < traffic.period.end_s for each in silences):
             yield from _find_last_exit(traffic, member)
@@ -70,15 +71,17 @@ def _end_when_unasked(traffic: PeerTraffic, silence: Observation) -> Observation
     return replace(silence, period=Interval(period.start_s, max(replaced_s, called_s)))
 
 
-def _begin_when_asked(traffic: PeerTraffic, silence: Observation) -> Observation:
+def _begin_when_asked(traffic: PeerTraffic, silence: Observation) -> Iterator[Observation]:
     """Begin a member's first silence when a peer first called it. Until then, it may not have been a member."""
     received = [*traffic.links.items(), *traffic.network.undelivered.items()]
     called_s = min((sent.period.start_s for link, sent in received if link[1] == silence.member and sent), default=0.0)
     start_s, end_s = silence.period
     is_added = any(member == silence.member for _, member in traffic.member_changes)
     usual_s = RETRY_S if silence.sign is Sign.NO_ROUTE and not is_added else STALL_S  # the kernel first waits for ARP
-    is_late = start_s == traffic.period.start_s and start_s + usual_s < called_s < end_s
-    return replace(silence, period=Interval(called_s, end_s)) if is_late else silence
+    if not (start_s == traffic.period.start_s and start_s + usual_s < called_s < end_s):
+        yield silence
+    elif end_s - called_s >= STALL_S:  # else it answered the first call
+        yield replace(silence, period=Interval(called_s, end_s))
 
 
 def _follow_up(silences: list[Observation]) -> Iterator[Observation]:
@@ -248,7 +251,9 @@ def _classify_by_kernel(traffic: PeerTraffic, member: str, gap: Interval) -> Ite
         if _waits_for_probe(traffic, member, gap):
             return
         is_same_process = gap.start_s == traffic.period.start_s or keeps_a_connection(traffic, member, gap)
-        if is_same_process or not traffic.is_etcd:  # a new one listens for a while before it responds
+        if refusal := _find_refusal(traffic, member, gap, is_silent=True):  # a paused process still listens
+            yield refusal
+        elif is_same_process or not traffic.is_etcd:  # a new one listens for a while before it responds
             yield Observation(Sign.SILENCE, gap, ignored.cite(), member=member)
     elif Sight.ETCD | Sight.TCPDUMP | Sight.PAIRED in traffic.sight:
         for unheard in traffic.packets[member].find_gaps(gap, traffic.silence_s):
@@ -276,13 +281,13 @@ def _waits_for_probe(traffic: PeerTraffic, member: str, gap: Interval) -> bool:
     return traffic.is_etcd and before.start_s > traffic.period.start_s and gap.length_s < RETRY_S and not has_stream
 
 
-def _find_refusal(traffic: PeerTraffic, member: str, gap: Interval) -> Observation | None:
-    """Return a silence in which the member's port refused a peer, and no connection with that peer worked."""
+def _find_refusal(traffic: PeerTraffic, member: str, gap: Interval, *, is_silent: bool = False) -> Observation | None:
+    """Return a gap in which the member's port refused a peer. Unless it surely ``is_silent``, no data may arrive."""
     for link, sent in _select_received(traffic, member, gap).items():
         refused = sent[sent.is_refused]
         if len(refused) < MIN_REFUSALS or refused.period.length_s < STALL_S / 2:
             continue
-        if not select_delivered(sent, refused.period):
+        if is_silent or not select_delivered(sent, refused.period):
             port = int(refused.port[0])
             return Observation(Sign.REFUSES_IN_SILENCE, gap, refused.cite(), member=member, peers=link[:1], port=port)
     return None

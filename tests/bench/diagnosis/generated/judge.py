@@ -34,6 +34,7 @@ from tests.bench.diagnosis.generated.truth import NEVER_S, Kind, Span, Trouble, 
 
 _TOLERANCE_S = 1.0
 """The driver polls the members' roles, and learns of its own acts late if the machine is busy."""
+_UNSAMPLED_GROUP = "_meta_"  # of nats-server. The members' status is that of the stream's group
 _LEADER_DATED_S = {False: 2.0, True: 5.0}
 """How recently the leader at the end must have led, without and with TLS (docs/reference/causes.md)."""
 
@@ -297,7 +298,7 @@ def _judge_headline(sight: Sight, answer: Answer) -> Iterator[Fault]:
 
 def _has_led_lately(sight: Sight, member: str, time_s: float) -> bool:
     span = Span(time_s - _LEADER_DATED_S[sight.truth.has_tls], time_s + _TOLERANCE_S)
-    return any(find_spans(span, lambda each_s: sight.is_leading(member, each_s)))
+    return any(find_spans(span, lambda each_s: sight.is_leading(member, each_s) or sight.is_stalled(member, each_s)))
 
 
 def _may_have_lost_quorum(sight: Sight) -> bool:
@@ -316,7 +317,7 @@ def _may_have_lost_quorum(sight: Sight) -> bool:
 def _judge_incidents(sight: Sight, answer: Answer) -> Iterator[Mistake]:
     for incident in answer["incidents"]:
         span = read_span(sight.truth, answer, incident)
-        if _had_leader(sight, incident["node"], span):
+        if incident.get("group") != _UNSAMPLED_GROUP and _had_leader(sight, incident["node"], span):
             yield Mistake(Fault.QUORUM, incident["text"])
         subjects = [subject for cause in incident["causes"] for subject in find_subjects(cause)]
         if _is_blameless(sight, subjects, span):

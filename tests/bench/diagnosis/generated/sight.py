@@ -73,6 +73,16 @@ class Sight:
         status = self.truth.find_status(member, time_s)
         return status is not None and status.role == "leader" and not self.is_in_trouble([(member,)], HALTED, time_s)
 
+    def is_stalled(self, member: str, time_s: float) -> bool:
+        """Whether a running member answers no request for its status, but leads before and afterwards."""
+        if self.is_in_trouble([(member,)], HALTED, time_s):
+            return False
+        answers = [each for each in self.truth.statuses if each.member == member and each.role != "silent"]
+        before = [each.role for each in answers if each.span.end_s <= time_s]
+        after = [each.role for each in answers if each.span.end_s > time_s]
+        is_silent = (status := self.truth.find_status(member, time_s)) is not None and status.role == "silent"
+        return is_silent and before[-1:] == after[:1] == ["leader"]
+
     def was_starved(self, member: str, span: Span, stall_s: float) -> bool:
         """Whether a member waited so long for a CPU that stalls of this length need no other cause."""
         waits = (wait for wait in self.truth.cpu_waits if wait.member == member and wait.span.overlap_s(span) > 0)

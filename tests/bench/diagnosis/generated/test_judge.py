@@ -219,3 +219,16 @@ def test_under_tls_a_leader_may_only_be_suggested():
 def test_each_finding_counts_with_its_number_of_causes():
     findings = [finding("n3", causes) for causes in ("dead refused", "paused", "missing", "elections")]
     assert list(count_causes(see(DEAD), answer(*findings))) == [(2, True), (1, False), (0, False)]
+
+
+@pytest.mark.parametrize(("later_role", "faults"), [("leader", set()), ("follower", {Fault.LEADER})])
+def test_a_leader_that_answers_no_status_leads_only_if_it_does_afterwards(later_role, faults):
+    roles = {"leader": Span(-5, 12), "silent": Span(12, 25)}
+    statuses = [Status("n1", role, 2, span) for role, span in [*roles.items(), (later_role, Span(25, NEVER_S))]]
+    said = answer(facts=[fact("n1", text="n1: leader, heard to the end.")])
+    assert find_faults(see([], statuses=statuses), said) == faults
+
+
+@pytest.mark.parametrize(("group", "faults"), [("_meta_", set()), ("S-R3F-1", {Fault.QUORUM})])
+def test_a_missing_leader_is_judged_only_in_the_group_whose_status_is_known(group, faults):
+    assert find_faults(see([]), answer(incidents=[incident("n2") | {"group": group}])) == faults
