@@ -251,8 +251,10 @@ def _classify_by_kernel(traffic: PeerTraffic, member: str, gap: Interval) -> Ite
         if _waits_for_probe(traffic, member, gap):
             return
         is_same_process = gap.start_s == traffic.period.start_s or keeps_a_connection(traffic, member, gap)
-        if refusal := _find_refusal(traffic, member, gap, is_silent=True):  # a paused process still listens
-            yield refusal
+        refusal = _find_refusal(traffic, member, gap, is_closing=True)
+        before = Interval(gap.start_s - STALL_S, gap.start_s)
+        if refusal and not _find_refusal(traffic, member, before, is_closing=True):
+            yield refusal  # its port closed as it fell silent, so it may be shutting down
         elif is_same_process or not traffic.is_etcd:  # a new one listens for a while before it responds
             yield Observation(Sign.SILENCE, gap, ignored.cite(), member=member)
     elif Sight.ETCD | Sight.TCPDUMP | Sight.PAIRED in traffic.sight:
@@ -281,13 +283,13 @@ def _waits_for_probe(traffic: PeerTraffic, member: str, gap: Interval) -> bool:
     return traffic.is_etcd and before.start_s > traffic.period.start_s and gap.length_s < RETRY_S and not has_stream
 
 
-def _find_refusal(traffic: PeerTraffic, member: str, gap: Interval, *, is_silent: bool = False) -> Observation | None:
-    """Return a gap in which the member's port refused a peer. Unless it surely ``is_silent``, no data may arrive."""
+def _find_refusal(traffic: PeerTraffic, member: str, gap: Interval, *, is_closing: bool = False) -> Observation | None:
+    """Return a gap in which the member's port refused a peer. Unless it ``is_closing``, no data may arrive."""
     for link, sent in _select_received(traffic, member, gap).items():
         refused = sent[sent.is_refused]
         if len(refused) < MIN_REFUSALS or refused.period.length_s < STALL_S / 2:
             continue
-        if is_silent or not select_delivered(sent, refused.period):
+        if is_closing or not select_delivered(sent, refused.period):
             port = int(refused.port[0])
             return Observation(Sign.REFUSES_IN_SILENCE, gap, refused.cite(), member=member, peers=link[:1], port=port)
     return None
