@@ -41,7 +41,10 @@ def format_csv_lines(rows: Iterable[sqlite3.Row], reader: MessageReader) -> Iter
         if len(templates) > _MAX_TEMPLATES:
             templates.clear()
         contents = _list_contents(batch, reader)
-        unknown = {content: row for content, row in zip(contents, batch, strict=True) if content not in templates}
+        unknown: dict[object, sqlite3.Row] = {}  # the first row of each, as the reader may take its time for second 0
+        for content, row in zip(contents, batch, strict=True):
+            if content not in templates:
+                unknown.setdefault(content, row)
         operations = reader.select_operations([row[_ID] for row in unknown.values() if row[_ENTRIES]])
         for content, row in unknown.items():
             templates[content] = _make_template(reader.read(row, operations.get(row[_ID], ())))
