@@ -41,16 +41,16 @@ def format_csv_lines(rows: Iterable[sqlite3.Row], reader: MessageReader) -> Iter
         if len(templates) > _MAX_TEMPLATES:
             templates.clear()
         contents = _list_contents(batch, reader)
-        unknown: dict[object, sqlite3.Row] = {}  # the first row of each, as the reader may take its time for second 0
+        unknown: dict[object, sqlite3.Row] = {}  # the first row of each
         for content, row in zip(contents, batch, strict=True):
             if content not in templates:
                 unknown.setdefault(content, row)
         operations = reader.select_operations([row[_ID] for row in unknown.values() if row[_ENTRIES]])
-        for content, row in unknown.items():
-            templates[content] = _make_template(reader.read(row, operations.get(row[_ID], ())))
 
         lines = []
         for content, row in zip(contents, batch, strict=True):
+            if content not in templates:  # in this order, as the reader may take a row's time for second 0
+                templates[content] = _make_template(reader.read(row, operations.get(row[_ID], ())))
             number, source, target, *position, channel, first, last, size, time_ns = _read_varying(row[:])
             at_s = round((time_ns - reader.zero_ns) / 1e9, 6)
             link = _quote(source), _quote(target)
