@@ -319,6 +319,11 @@ class MessageTable:
         """Send a line to the program without blocking. If it has gone or lags too far, stop taking messages."""
         self._unsent.append(line)
         self._unsent_bytes += len(line)
+        if self.continue_reports() > _MAX_UNSENT_BYTES:
+            self.end()
+
+    def continue_reports(self) -> int:
+        """Send as much of the waiting lines as the connection takes, and return how many bytes still wait."""
         while self._unsent and self._send is not None:
             line = self._unsent[0]
             try:
@@ -327,16 +332,14 @@ class MessageTable:
                 sent = 0
             except OSError:
                 self.end()
-                return
+                break
 
             self._unsent_bytes -= sent
             if sent < len(line):
                 self._unsent[0] = line[sent:]
                 break
             self._unsent.popleft()
-
-        if self._unsent_bytes > _MAX_UNSENT_BYTES:
-            self.end()
+        return self._unsent_bytes
 
 
 def _describe_taken(number: int, message: KeptMessage) -> dict[str, Any]:

@@ -57,7 +57,7 @@ _NOTHING_TO_DO = (errno.EEXIST, errno.ESRCH, errno.ENOENT)
 _NETLINK_SOCK_DIAG = 4
 _LIST_SOCKETS = 20
 _SOCKET_REQUEST = struct.Struct("=BBxxI48x")  # inet_diag_req_v2: family, protocol, states
-_SOCKET = struct.Struct("!4xHH16s16s28x4s")  # inet_diag_msg: ports, addresses, inode
+_SOCKET = struct.Struct("!4xHH16s16s20x4s4x4s")  # inet_diag_msg: ports, addresses, send queue, inode
 _ESTABLISHED = 1 << 1
 _CLOSING = 1 << 4 | 1 << 9 | 1 << 11  # FIN_WAIT1, LAST_ACK, CLOSING: the FIN has not been acknowledged
 _TCP_REPAIR = 19
@@ -77,6 +77,7 @@ class _Connection(NamedTuple):
     local: tuple[str, int]
     remote: tuple[str, int]
     inode: int
+    unacknowledged_bytes: int
 
 
 def silence_toward_nodes(host: str) -> None:
@@ -118,6 +119,12 @@ def probe_connections(host: str | None, node_addresses: Iterable[str], *, only_o
         for connection in _list_connections(_ESTABLISHED):
             if connection.remote[0] in addresses and (own_files is None or f"socket:[{connection.inode}]" in own_files):
                 _provoke_acknowledgement(connection)
+
+
+def read_send_queues(host: str | None) -> dict[int, int]:
+    """Return the unacknowledged bytes of a host's connections, by inode. The ``host`` None is this thread's."""
+    with contextlib.nullcontext() if host is None else NETWORK.enter(host):
+        return {connection.inode: connection.unacknowledged_bytes for connection in _list_connections(_ESTABLISHED)}
 
 
 def _discard_silenced_connections() -> None:
@@ -186,11 +193,12 @@ def _list_connections(states: int) -> Iterator[_Connection]:
         except OSError:
             notify_once("this kernel lacks the module tcp_diag, so a dead node's data may arrive after its restart")
             return
-        for local_port, remote_port, local, remote, inode in map(_SOCKET.unpack_from, rows):
+        for local_port, remote_port, local, remote, queue, inode in map(_SOCKET.unpack_from, rows):
             yield _Connection(
                 (_normalize(local[:address_bytes]), local_port),
                 (_normalize(remote[:address_bytes]), remote_port),
                 int.from_bytes(inode, sys.byteorder),
+                int.from_bytes(queue, sys.byteorder),
             )
 
 

@@ -15,6 +15,7 @@ from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.testing.frozen.clocks import ExactClocks, NodeClocks, PausedClocks
 from raftmon.driver.testing.frozen.idleness import IdlenessWatcher
 from raftmon.driver.testing.frozen.journal import HeldMessage, Journal, Outcome, Step
+from raftmon.driver.testing.frozen.transfers import LargeTransfers
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.recorded_messages import LiveMessages
 from raftmon.driver.testing.stepping.stepped_cluster import SteppedCluster
@@ -46,6 +47,7 @@ class FrozenCluster(SteppedCluster):
         self._changing = threading.RLock()
         self._lives = self._list_lives()
         self.member_names: dict[str, str] = {}  # by hexadecimal id
+        self._transfers = LargeTransfers(cluster)
         self._last_id = 0
         self._recorded_traffic: bytes | None = None
 
@@ -88,6 +90,8 @@ class FrozenCluster(SteppedCluster):
                 sent += self.settle(list, _PATIENCE_S)
                 if not self.is_idle:
                     raise NotSetUp(f"{self._idleness.name_busy()} was still working {_PATIENCE_S:g} s after a step")
+                if self._transfers.may_be_unfinished():
+                    continue
                 with self._changing:  # a thread that kills or starts a node also sleeps at times
                     if not self._note_lives(step):
                         break
@@ -168,6 +172,8 @@ class FrozenCluster(SteppedCluster):
             has_sender = held.taken.source in self._lives or self.held.outlives_sender
             return held.taken.target not in self._lives or not has_sender
 
+        # Whether a message to a dead node reaches the wire depends on when its sender notices the broken connection.
+        self.hide([held for held in self.journal.steps[-1].sent if held in self.journal.in_flight and is_lost(held)])
         self._discard(list(filter(is_lost, self.journal.in_flight)), Outcome.LOST)
 
     def _discard(self, messages: Sequence[HeldMessage], outcome: Outcome) -> None:

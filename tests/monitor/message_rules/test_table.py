@@ -105,6 +105,17 @@ def test_a_slow_reader_is_told_the_rest_later() -> None:
     assert [one["term"] for one in reader.told()[1:]] == [3, 4]
 
 
+def test_a_slow_reader_can_ask_for_the_rest() -> None:
+    reader = Reader(room=20)
+    bench = taking(reader=reader)
+    bench.send(chunk(frame(raftpb(6, term=3))))
+    assert bench.stage.table.continue_reports() > 0
+
+    reader.room = None
+    assert bench.stage.table.continue_reports() == 0
+    assert [one["term"] for one in reader.told()[1:]] == [3]
+
+
 def test_one_reader_at_a_time() -> None:
     bench = taking(reader=Reader())
     with pytest.raises(InputError, match="another program already takes"):
