@@ -72,6 +72,9 @@ LONG = (
     "tests/examples/test_shards.py::test_a_bug_in_one_group_is_named_with_that_group[field",
     "tests/examples/test_shards.py::test_a_bug_in_one_group_is_named_with_that_group[path",
     "tests/examples/test_shards.py::test_a_broken_rule_names_the_group_of_the_keys",
+    # CI tries the frozen examples on the default etcd. These tests build etcd 3.6, with and without seeded bugs.
+    "tests/examples/test_frozen.py::test_an_example_gives_its_transcript[long-",
+    "tests/examples/test_frozen.py::test_a_seeded_bug_changes_a_transcript",
     # CI tries some cells of the table of bugs and entrances.
     "tests/entrances/test_table.py::test_a_bug_is_reported[long-",
     "tests/entrances/test_table.py::test_a_correct_server_passes[long-",

@@ -22,7 +22,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
-from raftmon.setup.process.python_child import end_with_parent
+from tests.support.busy_loops import keep_busy
 from tests.tools.soak_verdicts.execution import OBSERVED
 from tests.tools.soak_verdicts.operations import execution as operations
 from tests.tools.soak_verdicts.operations.plans import draw_operation_plan
@@ -68,19 +68,6 @@ def parse_arguments(words: Sequence[str] | None) -> argparse.Namespace:
         arguments.draw = draw_operation_plan
         arguments.store /= "operations"
     return arguments
-
-
-@contextlib.contextmanager
-def keep_busy(loops: int) -> Iterator[None]:
-    """Run so many processes that do nothing but take time."""
-    command = [sys.executable, "-S", "-c", "while True: pass"]
-    started = [subprocess.Popen(command, preexec_fn=end_with_parent) for _ in range(loops)]
-    try:
-        yield
-    finally:
-        for process in started:
-            process.kill()
-            process.wait()
 
 
 def identify_code(checkout: Path) -> str:

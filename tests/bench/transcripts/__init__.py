@@ -1,0 +1,1 @@
+"""Measures how repeatable and how fast the frozen examples are."""
