@@ -23,7 +23,7 @@ _WAIT_S = 60.0
 
 
 def _run_example(raft: TestRaft) -> None:
-    page = (Path(__file__).parents[3] / "docs" / "raft-tests.md").read_text()
+    page = (Path(__file__).parents[3] / "docs" / "reference" / "raft-tests.md").read_text()
     example: dict[str, Any] = {}
     exec(re.findall(r"```python\n(.*?)```", page, re.DOTALL)[0], example)
     example["test_an_entry_survives_its_leader"](raft)
