@@ -44,7 +44,7 @@ def test_an_example_gives_its_transcript(server, name, tmp_path):
     ("bug", "name", "wrong_decision"),
     [
         ("votes_despite_leader", "test_checkquorum", r"n1->n2 MsgVoteResp term 2 granted"),
-        ("vote_ignores_log", "test_figure_7", r"n4->n1 MsgPreVoteResp term 8 granted"),
+        ("vote_ignores_log", "test_figure_7", r"n4->n1 MsgVoteResp term 8 granted"),
         ("commits_old_term", "test_figure_8e", r"n1->n3 MsgApp term 3 .*commit 1"),
     ],
 )
@@ -55,4 +55,4 @@ def test_a_seeded_bug_changes_a_transcript(bug, name, wrong_decision, tmp_path):
     outcome = run_example(name, server, tmp_path, SEEDED_BUGS=bug)
     print(outcome.problem)
     assert outcome.has_other_transcript
-    assert re.search(rf"^ *\+{wrong_decision}", outcome.problem, re.MULTILINE)
+    assert re.search(rf"^E +\+{wrong_decision}", outcome.problem, re.MULTILINE)

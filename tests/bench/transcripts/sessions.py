@@ -39,7 +39,7 @@ def run_session(
     """Run pytest in ``folder``, which keeps the runs of failed tests. Raises RaftmonError if no test ran."""
     results = folder / "results.xml"
     results.unlink(missing_ok=True)
-    options = ["-q", "-p", "no:cacheprovider", "-p", "step_timer", f"--junit-xml={results}"]
+    options = ["-q", "--tb=short", "-p", "no:cacheprovider", "-p", "step_timer", f"--junit-xml={results}"]
     environment = {**os.environ, **(variables or {}), "PYTHONPATH": str(Path(__file__).parent)}
     command = [python, "-m", "pytest", *options, *arguments]
     process = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
@@ -51,7 +51,7 @@ def run_session(
 
 
 def _read_outcome(case: ElementTree.Element) -> Outcome:
-    problems = [f"{each.tag}: {each.get('message')}" for each in case if each.tag in ("failure", "error", "skipped")]
+    problems = [f"{each.tag}: {each.text}" for each in case if each.tag in ("failure", "error", "skipped")]
     timer = case.find(f"properties/property[@name='{PROPERTY}']")
     steps_s = None if timer is None else float(timer.attrib["value"])
     return Outcome(case.attrib["name"], "\n".join(problems), steps_s, float(case.attrib["time"]))
