@@ -18,6 +18,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
     stand_in_one_term,
 )
 from raftmon.driver.testing.scripts.raft.timer_resets import measure_timeouts
+from raftmon.driver.testing.starvation import was_starved
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
@@ -42,6 +43,7 @@ _MISSED_TIMEOUTS = 5  # for so many of its longest timeouts, a node must show th
 _MAX_SERIES = 6  # a node with ten possible timeouts draws the same one so often in 1 of 100,000 tests
 _TIMEOUTS_PER_NODE = 5
 _SAME_TIMEOUT = 0.05  # the relative difference up to which two measured timeouts count as equal
+_SAME_TIMEOUT_IF_STARVED = 0.25
 _JITTER_S = 0.01  # how far apart most measurements of one timeout are, even on a busy machine
 
 
@@ -107,8 +109,8 @@ def test_timeout_starts_election(raft: TestRaft) -> None:
 def test_timeouts_are_random(raft: TestRaft) -> None:
     """Each node chooses its election timeouts at random, so that split votes do not repeat (3.4).
 
-    This shows that the timeouts differ, and not that they are well distributed. Long scheduling delays can make a fixed
-    timeout look random.
+    This shows that the timeouts differ, and not that they are well distributed. Scheduling delays make a fixed timeout
+    vary too, so on a starved machine they must differ much more.
     """
     series: dict[str, list[list[float]]] = {node: [] for node in raft.nodes}
     suspects = list(raft.nodes)
@@ -118,8 +120,10 @@ def test_timeouts_are_random(raft: TestRaft) -> None:
             raft.settle()
         for node, timeouts_s in _collect_timeouts(raft).items():
             series[node].append(timeouts_s)
-        suspects = [node for node in suspects if not _differ_clearly(raft, series[node])]
-        if not suspects:
+        suspects = [node for node in suspects if not _differ(raft, series[node], _SAME_TIMEOUT)]
+        is_starved = was_starved(raft.cluster.inner)
+        unclear = [node for node in series if is_starved and not _differ(raft, series[node], _SAME_TIMEOUT_IF_STARVED)]
+        if not (suspects or unclear):
             break
 
     measured = {node: sorted(itertools.chain(*series[node])) for node in sorted(series)}
@@ -133,7 +137,9 @@ def test_timeouts_are_random(raft: TestRaft) -> None:
     for node in suspects:
         lower_s, _, upper_s = statistics.quantiles(measured[node], n=4)
         if upper_s - lower_s < 3 * _JITTER_S:
-            raise NotSetUp(f"the election timeouts of {node} differ so little that a busy machine could be the cause")
+            unclear.append(node)
+    if unclear:
+        raise NotSetUp(f"the election timeouts of {unclear[0]} differ so little that a busy machine could be the cause")
 
     ranges = [f"{node} {timeouts_s[0]:.2f} to {timeouts_s[-1]:.2f} s" for node, timeouts_s in measured.items()]
     evidence = raft.peek(f"{raft.leader}->{raft.nodes[1]} {ASKS}", after=raft.step_ns)[:2]
@@ -150,12 +156,12 @@ def _collect_timeouts(raft: TestRaft) -> dict[str, list[float]]:
     return {node: measure_timeouts(raft, node) for node in raft.nodes}
 
 
-def _differ_clearly(raft: TestRaft, series: list[list[float]]) -> bool:
-    """Whether one node's timeouts differ, within a series or between them. A busy machine distorts some of them."""
+def _differ(raft: TestRaft, series: list[list[float]], share: float) -> bool:
+    """Whether one node's timeouts differ by this share, within a series or between them, apart from outliers."""
     timeouts_s = list(itertools.chain(*series))
     median_s = statistics.median(timeouts_s)
     shortest_s, longest_s = raft.traits.election_timeout_s
-    tolerance_s = _SAME_TIMEOUT * min(median_s, longest_s - shortest_s or median_s)
+    tolerance_s = share * min(median_s, longest_s - shortest_s or median_s)
 
     equal = [timeout_s for timeout_s in timeouts_s if abs(timeout_s - median_s) < tolerance_s]
     has_other_series = any(abs(statistics.median(one) - median_s) >= tolerance_s for one in series)
