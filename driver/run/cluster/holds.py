@@ -75,6 +75,10 @@ class NodeHolds:
         """Whether a step keeps a host paused."""
         return STEPS in self.paused.get(host, ())
 
+    def is_paused_only_by_rule(self, host: str) -> bool:
+        """Whether a rule keeps a host paused, and no fault or step does."""
+        return not self.paused.get(host) and self.is_paused_by_rule(host)
+
     def forget(self, holder: Holder) -> None:
         """End a holder's holds, and leave its hosts in whatever state they are."""
         with self.changed:

@@ -598,18 +598,21 @@ class TestRaft(SteeredNetwork):
 
     @block("raft.paused")
     def paused(self, *nodes: str) -> Iterator[None]:
-        """Stop nodes (SIGSTOP) for the length of a block. Blocks may be nested."""
+        """Stop nodes (SIGSTOP) for the length of a block. Blocks may be nested.
+
+        Its end also ends a rule's pause of these nodes, but not that of a fault.
+        """
         running = set(resolve_hosts(self.cluster, "raft.paused", nodes)) - self._paused
         refusals = self.refuse_connections(*running) if self.needs_greeting else []
-        self.cluster.pause(running)
-        self._paused |= running
-        try:
-            yield
-        finally:
-            self._paused -= running
-            for refusal in refusals:
-                self.monitor.remove(refusal)
-            self.cluster.resume(*running)
+        with self.cluster.pause(running):
+            self._paused |= running
+            try:
+                yield
+            finally:
+                self._paused -= running
+                for refusal in refusals:
+                    self.monitor.remove(refusal)
+        self.cluster.resume(*filter(self.cluster.inner.holds.is_paused_only_by_rule, running))
 
     @takes_nodes("raft", "nodes")
     def refuse_connections(self, *nodes: str) -> list[str]:

@@ -22,7 +22,9 @@ import pytest
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, LocalRead, Members, MoveLeader
 from raftmon.adapters.raft_traits import RaftTraits
+from raftmon.driver.run.cluster.holds import NodeHolds
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, take_notes
+from raftmon.driver.testing.scripts.raft import test_timers
 from raftmon.driver.testing.steering import fixture, network, pending
 from raftmon.driver.testing.steering.messages import Message, MessageLog
 from raftmon.monitor.raft.codecs.table import load_named_codec
@@ -239,8 +241,12 @@ class World:
         self.schedule(delay_s, self.nodes[packet.target], lambda: self.nodes[packet.target].receive(packet))
 
     def pause(self, nodes):
-        for node in [nodes] if isinstance(nodes, str) else nodes:
+        nodes = [nodes] if isinstance(nodes, str) else nodes
+        for node in nodes:
             self.backlogs.setdefault(node, [])
+        block = contextlib.ExitStack()
+        block.callback(self.resume, *nodes)
+        return block
 
     def resume(self, *nodes):
         for node in nodes:
@@ -342,6 +348,7 @@ def _make_cluster(world):
         spec=SimpleNamespace(disks=False, system="etcd"),
         lives=SimpleNamespace(list_lasting_deaths=list),
         node_processes=dict.fromkeys(nodes, SimpleNamespace(count_listeners=int)),
+        holds=NodeHolds(),
         data_warning="",
         capability=lambda kind: adapter if kind in _Adapter.__mro__ else None,
         leader=world.find_leader,
@@ -393,6 +400,7 @@ def steer(world):
         patch.setattr(time, "monotonic", lambda: world.now_s)
         patch.setattr(time, "monotonic_ns", world.read_clock_ns)
         patch.setattr(pending, "threading", SimpleNamespace(Event=lambda: _Ended(world), Thread=make_thread))
+        patch.setattr(test_timers, "was_starved", lambda _: False)
         patch.setattr(network, "spoken_codec", lambda *_: codec)
         patch.setattr(network, "MessageLog", lambda *_: ListedMessages(world.messages))
         patch.setattr(fixture, "FaultInjector", lambda _: SimpleNamespace(inject=lambda *_, **__: None))

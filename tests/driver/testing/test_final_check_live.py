@@ -7,7 +7,7 @@ import pytest
 from raftmon.driver.storage.final_check import Evidence
 from raftmon.driver.testing.judging import settle_test
 from raftmon.driver.testing.scripts.raft.members import add_spare
-from raftmon.testing import Definite, Indefinite, under_load
+from raftmon.testing import Definite, Indefinite, eventually, under_load
 
 
 def settle(cluster):
@@ -68,6 +68,26 @@ def test_progress_is_required_of_an_added_voter_that_was_killed(raft):
 
     assert spare in raft.require_progress()
     assert raft.has_applied(spare, key)
+
+
+def test_a_steered_pause_does_not_end_an_outer_one(raft):
+    follower = raft.nodes[-1]
+    with raft.cluster.fault(f"pause-{follower}"):
+        with raft.paused(follower):
+            pass
+        assert follower in raft.cluster.inner.holds.paused
+        eventually(lambda: raft.cluster.inner.stopped(follower), "the pause")
+
+
+def test_a_steered_pause_ends_that_of_a_rule(raft):
+    follower = raft.nodes[-1]
+    raft.intercept(f"source {follower} MsgHeartbeatResp", f"pause {follower}")
+    eventually(lambda: raft.cluster.inner.lives.is_paused_by_rule(follower), "the rule's pause")
+
+    with raft.paused(follower):
+        pass
+
+    assert not raft.cluster.inner.lives.is_paused_by_rule(follower)
 
 
 def test_a_server_that_asks_for_credentials_shows_its_commit_index(cluster):
