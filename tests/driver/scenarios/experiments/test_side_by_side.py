@@ -15,7 +15,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftmon.driver.analysis.account.record import RaftAccount, Tenure
-from raftmon.driver.analysis.results.statistics import list_failovers_ms
+from raftmon.driver.analysis.results.statistics import list_failovers_ms, work_ended_ns
 from raftmon.driver.cli import compare, main, run_options
 from raftmon.driver.scenarios.experiments import side_by_side
 from raftmon.driver.scenarios.experiments.reckon import COMPARED
@@ -267,8 +267,10 @@ def test_a_compared_run_has_the_figures_of_its_own_results(tmp_path, capsys):
     assert figures["longest_failover_ms"] == results["longest_failover_ms"]
     assert results["faults"][0]["receipt"]["verdict"] == "confirmed"
 
-    course = observe_run(Recording(folder)).course
-    assert len(course.faults) == len(Recording(folder).log.sender_cuts) > 0
+    recording = Recording(folder)
+    course = observe_run(recording).course
+    ended_ns = work_ended_ns(recording.settings, recording.results)  # a fault that began late outlasts the plot
+    assert len(course.faults) == sum(cut.start_ns < ended_ns for cut in recording.log.sender_cuts) > 0
     responses = [event for event in json_lines(folder.history) if event["type"] == "ok"]
     bins = [(event["time_ns"] - results["began_ns"]) // 500_000_000 for event in responses]
     assert course.operations.answered == [bins.count(number) for number in range(6)]
