@@ -54,8 +54,9 @@ _JSON_OPTIONS = orjson.OPT_INDENT_2 | orjson.OPT_NON_STR_KEYS | orjson.OPT_SERIA
 _RESERVE = ".reserve"
 _RESERVE_BYTES = 128 << 10
 _OWN_FILE = re.compile(
-    r"(config|plan|monitor|facts|results|live|heads|scene|derived)\.json|(events|history|stores)\.jsonl|packets\.pcapng|report\.html|"
-    r"plots\.svg|applications\.jsonl|messages\.sqlite(-wal|-shm)?|(typed|trace)\.txt|monitor\.sock"
+    r"(config|plan|monitor|facts|results|live|heads|scene|derived|diagnosis)\.json|(events|history|stores)\.jsonl|"
+    r"packets\.pcapng|report\.html|plots\.svg|applications\.jsonl|messages\.sqlite(-wal|-shm)?|(typed|trace)\.txt|"
+    r"monitor\.sock"
 )
 _WORKING_FILE = re.compile(
     r"monitor(-config\.json|\.log)|(monitor|heads)\.tmp|messages\.(wanted|sqlite-journal)|"

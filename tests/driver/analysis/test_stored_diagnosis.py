@@ -14,7 +14,7 @@ from raftmon.driver.analysis.stored_diagnosis import DIAGNOSIS_FILE, load_diagno
 from raftmon.driver.cli import main
 from raftmon.driver.run.finish import conclude
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder, is_own_file
 from raftmon.setup.util.eventlog import open_event_log
 from tests.stored.samples import unpacked
 
@@ -70,6 +70,12 @@ CHANGES = {
 def test_an_outdated_diagnosis_is_computed_again(marked, change):
     CHANGES[change](marked)
     assert load_diagnosis(Recording(marked)) == diagnose.diagnose(Recording(marked))
+
+
+def test_no_file_of_a_concluded_run_is_taken_for_the_users(finished):
+    names = [path.name for path in finished.path.iterdir() if path.is_file()]
+    assert DIAGNOSIS_FILE in names
+    assert [name for name in names if not is_own_file(name)] == []
 
 
 def test_another_database_is_diagnosed_by_itself(marked):
