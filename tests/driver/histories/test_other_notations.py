@@ -81,3 +81,22 @@ def test_a_text_in_curly_quotes_is_not_taken_for_its_first_word(read, line):
 def test_a_cell_may_have_any_notation(read):
     table = "client,op,value,start,end\n0,write,\"{'a': 1}\",1,2\n0,write,“b”,3,4\n"
     assert [operation.value for operation in read(table)] == [{"a": 1}, "“b”"]
+
+
+def test_a_printed_object_that_begins_with_a_list_is_not_read_as_edn(read):
+    lines = [f"{{ value: [ 1, 2 ], process: 0, type: '{kind}', f: 'cas' }}\n" for kind in ("invoke", "ok")]
+    with pytest.raises(InputError, match=r"JSON\.stringify"):
+        read("".join(lines))
+
+
+@pytest.mark.parametrize("banner", ["INFO starting with {'nodes': 3}", "config {nodes: 3, seed: 4}"])
+def test_a_log_of_json_may_begin_with_a_printed_object(read, banner):
+    lines = "".join(f"INFO {json.dumps(event)}\n" for event in EVENTS)
+    history = read(f"{banner}\n{lines}")
+    assert ([operation.value for operation in history], history.problems) == (["a"], [])
+
+
+def test_a_comment_of_edn_may_have_a_printed_object(read):
+    lines = "{:process 0, :type :invoke, :f :write, :value 1}\n{:process 0, :type :ok, :f :write, :value 1}\n"
+    history = read("; options {nodes: 3, seed: 1}\n" + lines)
+    assert ([operation.value for operation in history], history.problems) == ([1], [])
