@@ -107,7 +107,7 @@ class LogTracker:
         if message["action"] == RuleEffect.FORGE:  # it has no entries, so it changes no log
             if kind in _RESPONSES and message["arrival"] != Fate.LOST:
                 receiver.forgeries.append(message)
-        elif forgery := next((each for each in sender.forgeries if _may_answer(message, each)), None):
+        elif forgery := next((each for each in sender.forgeries if self._may_answer(message, each)), None):
             sender.forgeries.remove(forgery)  # this says nothing about the leader's own messages
         elif message["action"] == RuleEffect.REWRITE:  # its sender did not write this
             if kind in ("MsgApp", "MsgSnap"):
@@ -123,6 +123,15 @@ class LogTracker:
             self._reject(sender, message)
         elif kind == "MsgAppResp" and message["index"]:
             self._accept(sender, message)
+
+    def _may_answer(self, response: Mapping[str, Any], forgery: Mapping[str, Any]) -> bool:
+        if (response["kind"], response["to"]) != (_RESPONSES[forgery["kind"]], forgery["from"]):
+            return False
+        if response["term"] == forgery["term"] > self.leader[0]:  # no real leader has sent anything in that term
+            return True
+        return bool(
+            forgery["kind"] == "MsgHeartbeat" or response["reject"] or response["index"] in (0, forgery["index"])
+        )
 
     def _lead(self, node: _Node, message: Mapping[str, Any]) -> None:
         term = message["term"]
@@ -288,12 +297,6 @@ def find_arrival_ns(message: Mapping[str, Any]) -> float:
     if message["arrival"] == Fate.UNKNOWN and message["action"] in (RuleEffect.HOLD, RuleEffect.DELAY):
         return math.inf
     return int(message["time_ns"] + round((message["late_ms"] or 0) * 1e6))
-
-
-def _may_answer(response: Mapping[str, Any], request: Mapping[str, Any]) -> bool:
-    if (response["kind"], response["to"]) != (_RESPONSES[request["kind"]], request["from"]):
-        return False
-    return bool(request["kind"] == "MsgHeartbeat" or response["reject"] or response["index"] in (0, request["index"]))
 
 
 def _find_last_index(message: Mapping[str, Any]) -> int:

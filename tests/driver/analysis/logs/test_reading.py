@@ -185,15 +185,19 @@ def test_the_listing_has_the_log_terms_of_appends_and_rejections(tmp_path, capsy
     assert second.endswith("rejected, hint 0, log term 3")
 
 
-@pytest.mark.parametrize(("term", "index", "reject"), [(2, 50, True), (9, 2, False)], ids=["rejected", "accepted"])
-def test_the_response_to_a_forged_append_says_nothing_about_a_log(term, index, reject, tmp_path):
+@pytest.mark.parametrize(
+    ("term", "previous", "index", "reject"),
+    [(2, 50, 50, True), (9, 2, 2, False), (9, 0, 2, False)],
+    ids=["rejected", "accepted", "answered with the commit index"],
+)
+def test_the_response_to_a_forged_append_says_nothing_about_a_log(term, previous, index, reject, tmp_path):
     store = MessageStore(tmp_path / "messages.sqlite", {"finished": True})
     response = message("MsgAppResp", "n2", "n1", term, index=index, reject=reject)
     sent = [append("n1", "n2", 2, 2), append("n1", "n2", 2, 3), acknowledge("n2", "n1", 2, 3), append("n1", "n2", 2, 4)]
     for number, each in enumerate([*sent, response], start=1):
         each.time_ns = number * 10
         store.add(each, None, True)
-    store.add_forged(ForgedMessage("MsgApp", "n1", "n2", term, 2, index, 0, False), 45, 1, True)
+    store.add_forged(ForgedMessage("MsgApp", "n1", "n2", term, 2, previous, 0, False), 45, 1, True)
     store.finish((), {}, [each.channel for each in (*sent, response)])
 
     log = read_logs(Recording.open(tmp_path))["n2"]
