@@ -18,7 +18,7 @@ from raftmon.setup.util.grouping import group_pairs
 
 SHOWN_INCIDENTS = 4
 """In the summary, and in the report before its fold."""
-_MOST_PHASES = 8
+_MAX_PHASES = 8
 _BRIEF_S = 0.5  # a difference that gets no line of its own
 
 
@@ -153,7 +153,7 @@ class Incident(Outage):
     def format_among(self, incidents: Sequence[Incident]) -> str:
         """Return the first line, and the text of ``list_lines``."""
         lines = self.list_lines(incidents)
-        if len(lines) > _MOST_PHASES:  # as under an intermittent fault
+        if len(lines) > _MAX_PHASES:  # as under an intermittent fault
             totals = []
             for text, times in Counter(line.text for line in lines).items():
                 alike = [line for line in lines if line.text == text]

@@ -81,7 +81,8 @@ class Sight:
         before = [each.role for each in answers if each.span.end_s <= time_s]
         after = [each.role for each in answers if each.span.end_s > time_s]
         is_silent = (status := self.truth.find_status(member, time_s)) is not None and status.role == "silent"
-        return is_silent and before[-1:] == after[:1] == ["leader"]
+        has_rival = any(self.is_leading(each, time_s) for each in {status.member for status in self.truth.statuses})
+        return is_silent and not has_rival and before[-1:] == after[:1] == ["leader"]
 
     def was_starved(self, member: str, span: Span, stall_s: float) -> bool:
         """Whether a member waited so long for a CPU that stalls of this length need no other cause."""
