@@ -42,7 +42,6 @@ T = TypeVar("T")
 Method = TypeVar("Method", bound=Callable[..., Any])
 Selection = str | Message | Iterable[Message]
 
-_LATE_REQUEST_S = 0.05
 _FIRST_KEY = 1001  # the start uses a varying number of keys
 _SHOWN_MESSAGES = 6
 
@@ -421,10 +420,6 @@ class FrozenRaft(TestRaft):
         proposal = self.begin_write(leader, key, value)
         self.catch_up()
         journal = self._cluster.journal
-        if not journal.list_sent(journal.steps[-1]):  # a client can look idle before it has sent its request
-            proposal.succeeded(_LATE_REQUEST_S)
-            self._cluster.observe()
-            self.catch_up()
         appends = [each for each in journal.list_sent(journal.steps[-1]) if each.kind == "MsgApp" and each.entries]
         proposal.append = cast(Message, appends[0] if appends else None)
         proposal.index = max((append.last_index for append in appends), default=0)

@@ -14,9 +14,15 @@ import time
 from collections.abc import Callable, Collection
 from pathlib import Path
 
+from raftmon.setup.errors import InputError
+from raftmon.setup.process.freezer.freezer import is_go
+
 _WORKING = b"RD"  # runs or wants to, or waits for a disk
+# gRPC naps for some milliseconds while it sets a channel up, and then sends the request. These are the relative
+# clock_nanosleep and the nanosleep of x86-64. Python's ``time.sleep`` has an absolute time, and does not match.
+_WORKING_CALLS = (b"230 0x0 0x0 ", b"35 ", b"running")
 _ROUNDS = 2  # a packet is counted just before it wakes its receiver
-_PASSES = 4  # a process whose clock stands just before a timer uses the CPU in every pass
+_PASSES = 4
 _MIN_NAP_S = 0.0001
 _MAX_NAP_S = 0.002
 _PROCESS_CLOCK = 2  # the kernel's encoding, as in clock_getcpuclockid(3)
@@ -27,9 +33,14 @@ class IdlenessWatcher:
     """See ``Watcher``. It also watches the other threads of this process, which must be on the router.
 
     ``list_servers`` returns the processes that use disks. ``traffic`` stays equal while no packet is sent.
+    Raises InputError if the kernel does not show the system calls of threads.
     """
 
     def __init__(self, list_servers: Callable[[], Collection[int]]) -> None:
+        try:
+            Path("/proc/thread-self/syscall").read_bytes()
+        except OSError as error:
+            raise InputError(f"{error.filename} cannot be read: {error.strerror}") from error
         self.traffic = b""
         self._list_servers = list_servers
         self._processes: dict[int, _Process] = {}
@@ -108,12 +119,14 @@ class _Process:
                 self._find_threads()
                 if any(map(_is_working, self._stat_files.values())):
                     return False
+                if self.pid == os.getpid() and any(map(_is_napping, self._stat_files)):
+                    return False
                 if self._read_used_ns() == used_ns:
-                    break
+                    return True
         except OSError:  # a thread has just ended, or the whole process
             self.close()
             return not os.path.exists(f"/proc/{self.pid}")
-        return True
+        return is_go(self.pid)  # if its clock stands just before a timer, it wakes for nothing in every pass
 
     def _find_threads(self) -> None:
         threads = set(os.listdir(f"/proc/{self.pid}/task")) - {str(threading.get_native_id())}
@@ -135,3 +148,8 @@ class _Process:
 def _is_working(stat_file: int) -> bool:
     text = os.pread(stat_file, 48, 0)
     return text[text.rindex(b")") + 2] in _WORKING  # the file begins with "PID (NAME) STATE"
+
+
+def _is_napping(own_thread: str) -> bool:
+    with open(f"/proc/self/task/{own_thread}/syscall", "rb", buffering=0) as call:
+        return call.read(32).startswith(_WORKING_CALLS)

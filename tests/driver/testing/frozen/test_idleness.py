@@ -1,17 +1,22 @@
 """The end of a step is not reported while anything works, even if the work moves from process to process."""
 
 import contextlib
+import ctypes
 import hashlib
+import itertools
 import os
 import socket
 import subprocess
 import sys
 import threading
+import time
 
 import pytest
 
+from raftmon.driver.testing.frozen import idleness
 from raftmon.driver.testing.frozen.idleness import IdlenessWatcher
 from raftmon.testing import eventually
+from tests.support.machine import needs_clocks
 
 ECHO = """
 import socket, sys
@@ -39,6 +44,40 @@ def test_a_new_thread_of_this_process_is_seen():
         finally:
             finished.set()
             thread.join()
+
+
+@needs_clocks
+@pytest.mark.net
+@pytest.mark.parametrize("is_native", [True, False])
+def test_a_nap_of_a_native_library_is_work_and_one_of_python_is_not(is_native):
+    finished = threading.Event()
+
+    def nap():
+        while not finished.is_set():
+            if is_native:
+                ctypes.CDLL(None).usleep(200_000)
+            else:
+                time.sleep(0.2)
+
+    with contextlib.closing(IdlenessWatcher(tuple)) as watcher:
+        watcher.watch(())
+        thread = threading.Thread(target=nap)
+        thread.start()
+        try:
+            assert watcher.reached(0.1 if is_native else 60.0) is not is_native
+        finally:
+            finished.set()
+            thread.join()
+
+
+@pytest.mark.parametrize("is_go", [True, False])
+def test_only_a_go_program_may_use_the_cpu_in_every_pass(is_go, monkeypatch):
+    used_ns = itertools.count()
+    monkeypatch.setattr(idleness._Process, "_read_used_ns", lambda _self: next(used_ns))
+    monkeypatch.setattr(idleness, "_is_working", lambda _file: False)
+    monkeypatch.setattr(idleness, "is_go", lambda _pid: is_go)
+    with contextlib.closing(idleness._Process(os.getppid())) as process:
+        assert process.is_idle() is is_go
 
 
 @pytest.mark.net
