@@ -40,8 +40,12 @@ class ExactClocks:
         self._cluster = cluster
         self._clocks = StoppedClocks()
         self._pids: dict[str, list[int]] = {}
-        for node in cluster.alive():
-            self.adopt(node)
+        try:
+            for node in cluster.alive():
+                self.adopt(node)
+        except BaseException:
+            self.release()
+            raise
 
     def adopt(self, node: str) -> None:
         def find_servers() -> bool:  # a launcher may not have executed the server yet
