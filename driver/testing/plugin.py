@@ -297,10 +297,14 @@ def raft(_steering: Any) -> Iterator[Any]:
 @pytest.fixture
 def _steering(request: pytest.FixtureRequest, cluster: Any, monitor: Any) -> Iterator[Any]:
     """Marks a test's cluster as steered. The name ``raft`` cannot, because a user's own fixture may have it."""
-    from raftmon.driver.testing.frozen.fixture import FrozenRaft
     from raftmon.driver.testing.steering.fixture import TestRaft
 
-    is_frozen = options.read_markers(request.node).get("frozen")
-    steering = FrozenRaft(cluster, monitor, request.node) if is_frozen else TestRaft(cluster, monitor)
+    steering: TestRaft
+    if options.read_markers(request.node).get("frozen"):
+        from raftmon.driver.testing.frozen.fixture import FrozenRaft
+
+        steering = FrozenRaft(cluster, monitor, request.node)
+    else:
+        steering = TestRaft(cluster, monitor)
     with contextlib.closing(steering):
         yield steering
