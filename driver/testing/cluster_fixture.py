@@ -69,7 +69,7 @@ from raftmon.setup.topology import Link
 from raftmon.setup.util.mechanisms import Peers, check_peers
 from raftmon.setup.util.waiting import NotInTime, eventually
 
-_FROZEN_TIMEOUT_S = 600.0  # a client's own clock keeps running while the nodes' clocks stand
+FROZEN_TIMEOUT_S = 600.0  # a client's own clock keeps running while the nodes' clocks stand
 
 
 @dataclass(slots=True)
@@ -275,7 +275,7 @@ class TestCluster:
     def _connect(self, node: str, timeout_s: float | None) -> Client:
         timeout_s = self._timeout_s if timeout_s is None else timeout_s
         if self._frozen is not None:
-            timeout_s = _FROZEN_TIMEOUT_S
+            timeout_s = FROZEN_TIMEOUT_S
         topology = self.inner.topology
         client = open_client(self.inner.adapter, topology.host(node), timeout_s, topology)
         if (host := find_client_host()) is not None:
@@ -284,6 +284,11 @@ class TestCluster:
         if self._frozen is not None:
             self._frozen.adopt_client(client, node)
         return client
+
+    def _retire_clients(self) -> None:
+        """Let ``client`` connect anew. Those that the test still holds stay open."""
+        self._former_clients += self._clients.values()
+        self._clients.clear()
 
     def leader(self, timeout_s: float = 30.0, *, group: str | int | None = None) -> str:
         """Return the leader of a Raft group, by default of the busiest. If there is none, wait for it.

@@ -6,10 +6,10 @@ import copy
 import functools
 import inspect
 import itertools
-import threading
 import time
 from collections.abc import Callable, Collection
 from contextlib import closing
+from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -25,6 +25,7 @@ _REGISTER_METHODS = {"write": 2, "cas": 3}
 """The methods whose calls a history of registers can hold, and the number of their arguments."""
 _OTHER_METHODS = ("append", "write_held", "write_leased", "change", "branch", "acquire", "enqueue", "dequeue", "send")
 """The other methods of the capabilities that change the key in their first argument."""
+_is_calling = ContextVar("is_calling", default=False)  # a frozen test moves a call and its context to another thread
 
 
 @dataclass(slots=True)
@@ -49,7 +50,6 @@ class PlainWrites:
     def __init__(self) -> None:
         self._changes: list[_Change] = []
         self._numbers = itertools.count(_FIRST_PROCESS, 2)  # each change has two events
-        self._thread = threading.local()
 
     def watch(self, client: Client, node: str) -> bool:
         """Let a client report its changes. It keeps its class. Return False if it has slots, which prevent that."""
@@ -64,14 +64,14 @@ class PlainWrites:
         @functools.wraps(method)
         def call(*arguments: Any, **keywords: Any) -> Any:
             __tracebackhide__ = True
-            if getattr(self._thread, "is_calling", False):  # the client implements one method by another
+            if _is_calling.get():  # the client implements one method by another
                 return method(*arguments, **keywords)
 
             values = inspect.signature(method).bind(*arguments, **keywords).args if keywords else arguments
             changes = _list_changes(node, name, values)
             self._changes += changes
             outcome, error_text = Outcome.OK, ""
-            self._thread.is_calling = True
+            token = _is_calling.set(True)
             try:
                 return method(*arguments, **keywords)
             except BaseException as error:
@@ -79,7 +79,7 @@ class PlainWrites:
                 error_text = said(error)
                 raise
             finally:
-                self._thread.is_calling = False
+                _is_calling.reset(token)
                 for change in changes:
                     change.end_ns, change.outcome, change.error = time.monotonic_ns(), outcome, error_text
 

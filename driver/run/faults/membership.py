@@ -192,6 +192,15 @@ class MemberChanges:
         self._unstarted: dict[str, set[str]] = target.unstarted_members
         self._roles: dict[str, str] = target.member_roles
 
+    @property
+    def _request_s(self) -> float:
+        """The time limit for the response to a change."""
+        return ASK_S
+
+    @property
+    def _repeats_changes(self) -> bool:
+        return True
+
     def names(self, but: str = "") -> list[str]:
         """Return the names of the members, as reported by a node other than ``but``."""
         return list(self._query(lambda system, through: system.members(through, ASK_S), but))
@@ -206,7 +215,7 @@ class MemberChanges:
         system = self._target.capability(Members)
         self._change(
             MemberChanged(node=node, role="removed"),
-            ask=lambda through: system.remove_member(through, host, ASK_S),
+            ask=lambda through: system.remove_member(through, host, self._request_s),
             done=lambda names: node not in map(node_of_member, names),
         )
         for members in self._unstarted.values():
@@ -230,7 +239,7 @@ class MemberChanges:
         request = system.add_learner if learner else system.add_member
         self._change(
             MemberChanged(node=node, role="learner" if learner else "voter"),
-            ask=lambda through: request(through, host, ASK_S),
+            ask=lambda through: request(through, host, self._request_s),
             done=lambda names: len(names) > len(old_members),
             timeout_s=JOIN_S if starts_before_joining and start else None,
         )
@@ -259,7 +268,7 @@ class MemberChanges:
         system = self._target.capability(Members)
         self._change(
             MemberChanged(node=node, role="voter"),
-            ask=lambda through: system.promote(through, host, ASK_S),
+            ask=lambda through: system.promote(through, host, self._request_s),
             done=lambda _names: self.roles().get(node) == VOTER,
             timeout_s=timeout_s,
         )
@@ -291,9 +300,10 @@ class MemberChanges:
             requests_ns.append(time.monotonic_ns())
             ask(receiver)
 
+        limit_s = CHANGE_S if timeout_s is None else timeout_s
         _retry(
             request,
-            limit_s=CHANGE_S if timeout_s is None else timeout_s,
+            limit_s=limit_s if self._repeats_changes else 0.0,
             why="the system refused to change its members",
             happened=lambda: done(self.names(but=change.node)),
             refused_s=self._refused_s if timeout_s is None else math.inf,  # a node is refused while it catches up

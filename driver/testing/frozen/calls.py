@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import contextvars
 import functools
-from collections.abc import Callable
+import inspect
+from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 from raftmon.driver.analysis.messages.formatting import shorten
 from raftmon.driver.escaping import neutral
 from raftmon.driver.run.faults.membership import JOIN_S
-from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.cluster_fixture import FROZEN_TIMEOUT_S, TestCluster
 from raftmon.driver.testing.frozen.cluster import FrozenCluster
 from raftmon.driver.testing.frozen.journal import Outcome
 from raftmon.driver.testing.hosts import resolve_host
@@ -25,7 +26,9 @@ MAX_DELIVERIES = 10_000
 _MAX_POLLS = 60  # a call may sleep between two of its requests
 _SHOWN_CHARACTERS = 32
 _POLL_S = 0.05
-_REQUESTS = ("read", "write", "cas", "acquire", "release")
+_PLAIN_REQUESTS = ("read", "write", "cas", "acquire", "release")
+_LOCAL_METHODS = ("close", "stay_at_node", "confirm_writes")
+_is_requesting = contextvars.ContextVar("is_requesting", default=False)
 
 
 class BlockingCalls:
@@ -80,23 +83,50 @@ class BlockingCalls:
 
     def adopt_client(self, client: object, node: str) -> None:
         """See ``FrozenMode``. The requests and their results are in the transcript."""
-        for name in _REQUESTS:
+        for name in _list_requests(client):
             with contextlib.suppress(AttributeError):  # it lacks the method, or has slots
-                setattr(client, name, functools.partial(self._request, node, name, getattr(client, name)))
+                setattr(client, name, self._wrap(getattr(client, name), name, node))
 
-    def _request(self, node: str, name: str, method: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
-        if not self.is_frozen:
-            return method(*arguments, **keywords)
-        subject = ("=" if name == "write" else " ").join(map(_abbreviate, arguments))
+    def _wrap(self, method: Callable[..., Any], name: str, node: str) -> Callable[..., Any]:
+        @functools.wraps(method)
+        def call(*arguments: Any, **keywords: Any) -> Any:
+            request = functools.partial(method, *arguments, **keywords)
+            if not self.is_frozen or _is_requesting.get():  # a client may implement one request by others
+                return request()
+            values = inspect.signature(method).bind(*arguments, **keywords).args if keywords else arguments
+            noted = functools.partial(self._request, request, name, node, _format_subject(name, values))
+            return self.run(noted, f"the {name} through {node}", delivers=name != "read_local")
 
-        def request() -> Any:
-            self._cluster.add_note(node, f"is asked to {name} {subject}", is_cause=True)
-            result = method(*arguments, **keywords)  # an error is not noted, because it may be a timeout in real time
-            answer = f"reads {subject}={_abbreviate(result)}" if name == "read" else f"acknowledges {subject}"
-            self._cluster.add_note(node, answer)
-            return result
+        return call
 
-        return self.run(request, f"the {name} through {node}")
+    def _request(self, request: Callable[[], T], name: str, node: str, subject: str) -> T:
+        task = f"{name} {subject}".rstrip()
+        self._cluster.add_note(node, f"is asked to {task}", is_cause=True)
+        token = _is_requesting.set(True)
+        try:
+            result = request()  # an error is not noted, because it may be a timeout in real time
+        finally:
+            _is_requesting.reset(token)
+
+        if name in ("read", "read_local"):
+            self._cluster.add_note(node, f"reads {subject}={_abbreviate(result)}")
+        else:
+            self._cluster.add_note(node, f"acknowledges {subject if name in _PLAIN_REQUESTS else task}")
+        return result
+
+
+def _list_requests(client: object) -> set[str]:
+    """Return the names of a client's methods that wait for a response. A watch has a duration of its own."""
+    methods = inspect.getmembers(type(client), inspect.isfunction)
+    public = {name for name, method in methods if not name.startswith("_") and not inspect.isgeneratorfunction(method)}
+    return public.union(_PLAIN_REQUESTS).difference(_LOCAL_METHODS)
+
+
+def _format_subject(name: str, arguments: Sequence[object]) -> str:
+    """Return a request's arguments for the transcript. Most show only their key, because an id may be random."""
+    if name not in _PLAIN_REQUESTS:
+        arguments = [key for key in arguments[:1] if isinstance(key, str)]
+    return ("=" if name == "write" else " ").join(map(_abbreviate, arguments))
 
 
 def _abbreviate(value: object) -> str:
@@ -109,6 +139,14 @@ class FrozenMembers(TestMembers):
     def __init__(self, cluster: TestCluster, calls: BlockingCalls) -> None:
         super().__init__(cluster)
         self._calls = calls
+
+    @property
+    def _request_s(self) -> float:
+        return FROZEN_TIMEOUT_S if self._calls.is_frozen else super()._request_s
+
+    @property
+    def _repeats_changes(self) -> bool:
+        return not self._calls.is_frozen  # real time would decide how many entries the log gets
 
     def names(self, but: str = "") -> list[str]:
         return self._calls.run(functools.partial(super().names, but), "members.names", delivers=False)

@@ -141,6 +141,7 @@ class FrozenRaft(TestRaft):
             finally:
                 self._inner.frozen = None
                 self._calls.is_frozen = False
+                self.cluster._retire_clients()  # they have the timeout of a frozen test
                 self._cluster.close()
 
     def require_progress(self, gone: Collection[str] = ()) -> str:
@@ -415,14 +416,15 @@ class FrozenRaft(TestRaft):
     @_ordinary_unless_frozen
     @takes_nodes("raft", "leader")
     def propose(self, leader: str, key: str | None = None, value: Any = 1) -> Proposal:
-        """Begin a write at any node. Unless that sends an append with it, ``append`` is None and ``index`` 0."""
+        """Begin a write at any node. Unless that sends an append with it, ``append`` and ``index`` raise NotSetUp."""
         self._require_running("propose", [leader])
         proposal = self.begin_write(leader, key, value)
         self.catch_up()
         journal = self._cluster.journal
         appends = [each for each in journal.list_sent(journal.steps[-1]) if each.kind == "MsgApp" and each.entries]
-        proposal.append = cast(Message, appends[0] if appends else None)
-        proposal.index = max((append.last_index for append in appends), default=0)
+        if appends:
+            proposal.append = appends[0]
+            proposal.index = max(append.last_index for append in appends)
         return proposal
 
     @_ordinary_unless_frozen

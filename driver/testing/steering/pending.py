@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import functools
 import threading
 import time
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NoReturn
 
+from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.setup.util.waiting import MISTAKES
 
@@ -44,9 +46,21 @@ class Pending:
 
 
 class Proposal(Pending):
-    """A write of ``value`` to ``key``. ``append`` is the first message with its entry, which is at ``index``."""
+    """A write of ``value`` to ``key``."""
 
     key: str
     value: Any
-    append: Message
-    index: int
+
+    @functools.cached_property
+    def append(self) -> Message:
+        """The first message with its entry. Raises NotSetUp unless ``propose`` has seen one."""
+        self._refuse("append")
+
+    @functools.cached_property
+    def index(self) -> int:
+        """The index of its entry. Raises NotSetUp unless ``propose`` has seen an append with it."""
+        self._refuse("index")
+
+    def _refuse(self, name: str) -> NoReturn:
+        advice = "call raft.propose at a leader that can send it at once"
+        raise NotSetUp(f"the {name} of the write of {self.key} is unknown, because no append was seen: {advice}")
