@@ -23,6 +23,7 @@ from raftmon.adapters.hooks import hooks
 from raftmon.adapters.polling import http_date
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.members import REMOVED
 from raftmon.driver.testing.stepping.controlled_network import (
     ControlledNetwork,
     PendingOperation,
@@ -148,7 +149,8 @@ class EtcdNetwork(ControlledNetwork):
             raise InputError("messages cannot be delivered one by one with TLS: give --system-option tls=off")
         _refuse_users(find_endpoint(cluster.adapter, cluster.topology.nodes[0]))
         super().__init__(cluster)
-        self._addresses = {name: cluster.topology.host(name).address for name in self.nodes}
+        hosts = (*cluster.topology.nodes, *cluster.topology.spares)
+        self._addresses = {host.name: host.address for host in hosts}
         self._peers = EtcdPeers({name: (address, ETCD_PEER_PORT) for name, address in self._addresses.items()})
         self._learn_member_ids()
         self._taken = TakenMessages(cluster.folder.control_socket, "search", records_fates=self.records_fates)
@@ -200,8 +202,16 @@ class EtcdNetwork(ControlledNetwork):
         self.give_all(messages)
 
     def stand(self, node: str) -> None:
-        """Make a node start an election, by two forged messages."""
-        peer = next(name for name in self.nodes if name != node)
+        """Make a node start an election, by two forged messages. Raises InputError if it is the only member."""
+        changed_roles = self._cluster.member_roles
+        if changed_roles:
+            self._peers.forget()  # a member that has joined again has another id
+        # A node refuses a removed sender, and is most likely to know the oldest of the others.
+        members = [name for name in (*self.nodes, *changed_roles) if changed_roles.get(name) != REMOVED]
+        peer = next((name for name in members if name != node), None)
+        if peer is None:
+            raise InputError(f"{node} cannot be made to campaign, because no other member could ask it to")
+
         # A higher term makes the node a follower, and MsgTimeoutNow makes a follower campaign in the term after it.
         self._forge("MsgVoteResp", peer, node, term=self._highest_term + 1, reject=True)
         self._forge("MsgTimeoutNow", peer, node)

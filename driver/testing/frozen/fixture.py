@@ -203,7 +203,8 @@ class FrozenRaft(TestRaft):
     def transfer(self, node: str) -> list[Message]:
         """Make a node campaign at once, as ``stand`` of ``raftmon step`` does. Return its requests for votes.
 
-        Forged messages raise its term by two. It needs no pre-votes, and the voters ignore their leases.
+        Forged messages raise its term by two. It needs no pre-votes, and the voters ignore their leases. Raises
+        NotSetUp if it does not campaign.
         """
         cluster = self._require_frozen("transfer")
         self._require_running("transfer", [node])
@@ -212,7 +213,10 @@ class FrozenRaft(TestRaft):
         cluster.note(node, "is made to campaign")
         with cluster.step() as step:
             cluster.held.stand(node)
-        return self._list_messages([held for held in step.sent if held.taken.kind == "MsgVote"])
+        cluster.catch_up()
+        requests = [message for message in cluster.journal.list_sent(step) if message.kind == "MsgVote"]
+        self.need(requests, f"{node} did not campaign: is it a voter, and has it applied all changes of the members?")
+        return requests
 
     @_ordinary_unless_frozen
     @takes_nodes("raft", "node", "voters")
