@@ -15,7 +15,7 @@ from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.mechanisms import Peers
 
-_ADDING = ("add", "add-python", "set")
+_ADDING = ("add", "add-python", "set", "when")
 
 
 class TestMonitor(MonitorClient):

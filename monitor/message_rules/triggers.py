@@ -252,6 +252,7 @@ class ArmedTrigger:
     trigger: Trigger
     armed_ns: int
     on_fire: Callable[[ArmedTrigger], None] | None = None
+    rule: str | dict[str, Any] | None = None  # as it was given
     seen: int = 0
     fired_ns: int | None = None
     message: str = ""

@@ -22,7 +22,7 @@ from raftmon.driver.testing.frozen.calls import MAX_DELIVERIES, BlockingCalls, F
 from raftmon.driver.testing.frozen.cluster import FrozenCluster
 from raftmon.driver.testing.frozen.elections import Elections
 from raftmon.driver.testing.frozen.journal import HeldMessage, Outcome
-from raftmon.driver.testing.frozen.rules import why_not_timeless
+from raftmon.driver.testing.frozen.rules import find_timed_rules
 from raftmon.driver.testing.frozen.transcript import Transcript
 from raftmon.driver.testing.golden import compare_with_file, compare_with_text, name_release
 from raftmon.driver.testing.hosts import takes_nodes
@@ -34,7 +34,6 @@ from raftmon.driver.testing.steering.clients import NodeClient
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.network import ANY, Where
 from raftmon.driver.testing.steering.pending import Pending, Proposal
-from raftmon.monitor.control.client import read_counters
 from raftmon.setup.errors import InputError
 from raftmon.setup.util import waiting
 
@@ -538,13 +537,14 @@ class FrozenRaft(TestRaft):
 
     def check_rules(self) -> None:
         """See ``FrozenMode``."""
-        hosts = [host.name for host in self._inner.topology.hosts()]
-        message_rules = read_counters(self.monitor).message_rules or ()
-        for rule in self.monitor.rules():
-            if reason := why_not_timeless(rule, hosts, message_rules):
-                self.monitor.remove(rule["name"])
-                advice = "use raft.deliver and raft.drop, or drop or hold single messages"
-                raise InputError(f"the rule {rule['name']!r} {reason}, and this test is frozen: {advice}")
+        reasons = find_timed_rules(self.monitor, [host.name for host in self._inner.topology.hosts()])
+        for name in reasons:
+            with contextlib.suppress(InputError):  # it has left with another rule of the same file
+                self.monitor.remove(name)
+        if reasons:
+            name, reason = next(iter(reasons.items()))
+            advice = "use raft.deliver and raft.drop, or drop or hold single messages"
+            raise InputError(f"the rule {name!r} {reason}, and this test is frozen: {advice}")
 
 
 def _check_count(call: str, count: object) -> None:
