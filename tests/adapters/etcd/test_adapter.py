@@ -75,6 +75,16 @@ def test_wrong_options_are_refused(options):
         EtcdAdapter(options)
 
 
+@pytest.mark.parametrize("last", [None, {}, {"etcdcluster": "not_decided"}, {"etcdcluster": "3.0.0"}])
+def test_the_start_has_finished_only_if_each_node_reports_the_version(last, monkeypatch):
+    decided = {"etcdcluster": "3.5.0"}
+    answers = iter([decided, last, decided, decided])
+    monkeypatch.setattr("raftmon.adapters.etcd.adapter.http_json", lambda *_, **__: next(answers))
+    adapter, nodes = EtcdAdapter({"server": sys.executable}), Topology.star(2).nodes
+    assert not adapter.has_finished_start(nodes, 1.0)
+    assert adapter.has_finished_start(nodes, 1.0)
+
+
 def test_it_offers_leader_members_and_hash():
     assert all(capability(EtcdAdapter(), kind) for kind in (Leader, Members, Hash))
 
