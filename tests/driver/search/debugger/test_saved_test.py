@@ -19,8 +19,8 @@ def test_each_step_becomes_a_call():
         "@pytest.mark.cluster(frozen=True, nodes=5)",
         "def test_lost_vote(raft):",
         '    raft.propose("n1", "x", 1)',
-        f'    raft.deliver(f"{append}", count=1)',
-        f'    raft.duplicate(raft.messages(f"{append} and delivered")[-1])',
+        f'    message_1 = raft.deliver(f"{append}", count=1)',
+        "    raft.duplicate(message_1)",
         '    raft.drop("n2->n1 MsgProp", count=1)',
         '    raft.kill("n1")',
         '    raft.restart("n1")',
@@ -33,6 +33,20 @@ def test_each_step_becomes_a_call():
 def test_a_step_that_a_test_lacks_is_refused(steps):
     with pytest.raises(InputError, match="save a scenario instead"):
         format_test(steps, {}, Path("test_x.py"))
+
+
+@needs_clocks
+@pytest.mark.servers
+@pytest.mark.sandbox
+def test_waits_start_no_election_and_each_read_has_its_own_heartbeats(tmp_path):
+    steps = ["do read n2", "do read n3", "give n3 n1 MsgReadIndex e1 r2", "give n2 n1 MsgReadIndex e1 r1"]
+    steps += ["give n1 n3 MsgHeartbeat t0 r1", "give n3 n1 MsgHeartbeatResp t0 r1"]
+    steps += ["again n3 n1 MsgHeartbeatResp t0 r1", "give n1 n2 MsgReadIndexResp t0 i0 e1 r1", *["wait"] * 8]
+    text = format_test(steps, {}, Path("test_x.py"))
+    done = run_project(tmp_path, text + '    assert not raft.sent("MsgPreVote or MsgVote")', "--raftmon-rewrite")
+    assert done.returncode == 0, done.stdout
+    (golden,) = (tmp_path / "transcripts").rglob("*.txt")
+    assert "n2 reads x=None" in golden.read_text()  # the older heartbeat would confirm only the read through n3
 
 
 @needs_clocks
