@@ -16,6 +16,7 @@ from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.mechanisms import Peers
 
 _ADDING = ("add", "add-python", "set", "when")
+_RELEASING = ("release", "remove", "set", "heal")
 
 
 class TestMonitor(MonitorClient):
@@ -44,9 +45,14 @@ class TestMonitor(MonitorClient):
         return name
 
     def _ask(self, operation: str, **fields: Any) -> Any:
-        result = super()._ask(operation, **fields)
-        if operation in _ADDING and self._cluster._frozen is not None:
-            self._cluster._frozen.check_rules()
+        frozen = self._cluster._frozen
+        if frozen is None:
+            return super()._ask(operation, **fields)
+
+        with frozen.release_messages() if operation in _RELEASING else contextlib.nullcontext():
+            result = super()._ask(operation, **fields)
+        if operation in _ADDING:
+            frozen.check_rules()
         return result
 
     def when(self, trigger: str, rule: Rule | None = None) -> str:

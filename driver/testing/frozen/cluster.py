@@ -122,6 +122,21 @@ class FrozenCluster(SteppedCluster):
         with self.step({held.taken.source for held in messages}):
             self._discard(messages, Outcome.DROPPED)
 
+    @contextlib.contextmanager
+    def release_messages(self) -> Iterator[None]:
+        """See ``FrozenMode``. It is a step if a rule holds any."""
+        monitor = self._cluster.monitor
+        assert monitor is not None
+        if not self.is_own_thread or not (held := monitor.held()):
+            yield
+            return
+
+        self.catch_up()
+        with self.step() as step:
+            yield
+            messages = self.journal.find_released(held, monitor.held())
+            step.released += [each.id for each in messages if self._can_arrive(each.source, each.target)]
+
     def hide(self, messages: Sequence[HeldMessage]) -> None:
         """Discard messages of the last step, and leave them out of the transcript."""
         self._discard(messages, Outcome.HIDDEN)
@@ -167,10 +182,12 @@ class FrozenCluster(SteppedCluster):
         self.watch_processes()
         return True
 
+    def _can_arrive(self, source: str, target: str) -> bool:
+        return target in self._lives and (source in self._lives or self.held.outlives_sender)
+
     def _lose_undeliverable(self) -> None:
         def is_lost(held: HeldMessage) -> bool:
-            has_sender = held.taken.source in self._lives or self.held.outlives_sender
-            return held.taken.target not in self._lives or not has_sender
+            return not self._can_arrive(held.taken.source, held.taken.target)
 
         # Whether a message to a dead node reaches the wire depends on when its sender notices the broken connection.
         self.hide([held for held in self.journal.steps[-1].sent if held in self.journal.in_flight and is_lost(held)])

@@ -344,14 +344,7 @@ class FrozenRaft(TestRaft):
     def _list_messages(self, messages: Sequence[HeldMessage]) -> list[Message]:
         if messages:
             self._cluster.catch_up()
-        return [self._cluster.journal.messages[held.id] for held in messages]
-
-    @_ordinary_unless_frozen
-    def release(self, name: str) -> None:
-        """Deliver messages until a ``hold`` has one, and then deliver what it holds."""
-        self.wait_held(name)
-        with self._cluster.step():
-            super().release(name)
+        return list(map(self._cluster.journal.read_message, messages))
 
     # Waiting.
 
@@ -530,6 +523,10 @@ class FrozenRaft(TestRaft):
     def change_node(self, node: str) -> contextlib.AbstractContextManager[None]:
         """See ``FrozenMode``."""
         return self._cluster.change_node(node)
+
+    def release_messages(self) -> contextlib.AbstractContextManager[None]:
+        """See ``FrozenMode``."""
+        return self._cluster.release_messages()
 
     def adopt_client(self, client: object, node: str) -> None:
         """See ``FrozenMode``."""

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import bisect
-from collections import defaultdict, deque
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from typing import Any
 
 from raftmon.driver.analysis.sequences.node_notes import NodeNote
 from raftmon.driver.testing.recorded_messages import Message
 from raftmon.monitor.control.client import TakenMessage
-from raftmon.monitor.raft.treatment import STEPPING
+from raftmon.monitor.raft.treatment import STEPPING, Fate, RuleEffect
 from raftmon.setup.util.numeric_order import sort_numerically
+
+HeldByRule = Mapping[str, Any]
+"""An item of ``MonitorClient.held``."""
 
 
 class Outcome(StrEnum):
@@ -33,6 +37,7 @@ class HeldMessage:
     taken: TakenMessage
     id: int = 0
     outcome: Outcome = Outcome.IN_FLIGHT
+    has_arrived: bool = False  # itself or as a copy
 
 
 @dataclass(slots=True)
@@ -40,8 +45,9 @@ class Step:
     """An act of the test, and its consequences.
 
     ``handled`` are the messages that it has delivered or discarded. ``sent`` are those that the nodes sent in
-    reaction, and ``ruled`` the ids of those whose fate a rule decided. A step that ``is_hidden`` depends on a random
-    timer, so of the ``ruled`` messages only those of ``shown_kinds`` are in the transcript.
+    reaction, and ``ruled`` the ids of those whose fate a rule decided. ``released`` are the ids of earlier ones that
+    a rule has held until this step. A step that ``is_hidden`` depends on a random timer, so of the ``ruled`` messages
+    only those of ``shown_kinds`` are in the transcript.
     """
 
     began_ns: int
@@ -50,6 +56,7 @@ class Step:
     lives: list[NodeNote] = field(default_factory=list)  # the ends and starts of nodes
     sent: list[HeldMessage] = field(default_factory=list)
     ruled: list[int] = field(default_factory=list)
+    released: list[int] = field(default_factory=list)
     answers: list[NodeNote] = field(default_factory=list)
     picture: Sequence[str] = ()  # further lines of the transcript
     is_hidden: bool = False
@@ -95,6 +102,7 @@ class Journal:
     def handle(self, held: HeldMessage, outcome: Outcome) -> None:
         """Note what the current step does with a message."""
         self.steps[-1].handled.append((held, outcome))
+        held.has_arrived |= outcome in (Outcome.DELIVERED, Outcome.COPIED)
         if outcome is not Outcome.COPIED:
             held.outcome = outcome
             self.in_flight.remove(held)
@@ -121,15 +129,50 @@ class Journal:
         """Whether every held message was found in the recording."""
         return not any(self._unmatched.values())
 
+    def read_message(self, held: HeldMessage) -> Message:
+        """Return a held message with its fate so far. The recording learns that only with some later packet."""
+        message = self.messages[held.id]
+        if held.outcome is Outcome.IN_FLIGHT and not held.has_arrived:
+            return message
+        fate = {"delivered": held.has_arrived, "arrival": Fate.LATE if held.has_arrived else Fate.LOST}
+        return replace(message, delivered=held.has_arrived, fields={**message.fields, **fate})
+
+    def find_released(self, before: Sequence[HeldByRule], after: Iterable[HeldByRule]) -> list[Message]:
+        """Return the recorded messages that rules held ``before``, and no longer hold ``after``."""
+        # Only what was held before counts, because a node may have answered a released message already.
+        gone = Counter(map(_identify, before)) - Counter(map(_identify, after))
+        released_counts = Counter(queue for queue, _since_ns in gone.elements())
+        held_counts = Counter(queue for queue, _since_ns in map(_identify, before))
+
+        holds = [message for message in self.messages.values() if message.action == RuleEffect.HOLD]
+        found = []
+        for (rule, link, kind), count in released_counts.items():
+            alike = [each for each in holds if (f"{each.source}->{each.target}", each.kind) == (link, kind)]
+            alike = [each for each in alike if rule in each.rule.split("+")]
+            found += alike[-held_counts[rule, link, kind] :][:count]  # a rule releases its oldest messages first
+        return sorted(found, key=lambda message: message.id)
+
+    def list_released(self, step: Step) -> list[Message]:
+        """Return the messages that rules have released in a step, ordered by their links."""
+        return self._sort_by_links(step.released)
+
     def list_ruled(self, step: Step) -> list[Message]:
         """Return the messages of a step whose fate a rule decided, ordered by their links."""
-        messages = [self.messages[number] for number in step.ruled]
+        return self._sort_by_links(step.ruled)
+
+    def _sort_by_links(self, ids: Iterable[int]) -> list[Message]:
+        messages = [self.messages[number] for number in ids]
         ranks = _rank_nodes(messages)
         return sorted(messages, key=lambda message: self._make_key(message, ranks))
 
     def list_sent(self, step: Step) -> list[Message]:
         """Return all messages that the nodes sent in a step."""
-        return [*(self.messages[held.id] for held in step.sent), *self.list_ruled(step)]
+        return [*map(self.read_message, step.sent), *self.list_ruled(step)]
+
+
+def _identify(message: HeldByRule) -> tuple[tuple[str, str, str], int]:
+    """Return the queue in which a message waits, and since when."""
+    return (message["rule"], message["link"], message["kind"]), message["since_ns"]
 
 
 def _rank_nodes(messages: Iterable[TakenMessage | Message]) -> dict[str, int]:

@@ -60,6 +60,8 @@ class NodeStates:
             for held, outcome in step.handled:
                 if outcome in (Outcome.DELIVERED, Outcome.COPIED):
                     self._get(held.taken.target).receive(self._journal.messages[held.id])
+            for message in self._journal.list_released(step):
+                self._get(message.target).receive(message)
             for message in sorted(self._journal.list_sent(step), key=lambda message: message.id):
                 self._get(message.source).send(message)
                 if message.id in step.ruled and message.delivered:

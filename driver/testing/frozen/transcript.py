@@ -62,6 +62,8 @@ class _JournalWriter(TranscriptWriter):
         for held, outcome in step.handled:
             if outcome not in (Outcome.HIDDEN, Outcome.LOST):
                 yield from self._write(self._journal.messages[held.id], outcome)
+        for message in self._journal.list_released(step):
+            yield from self._write(message, "released")
         for message in self._journal.list_ruled(step):
             if not step.is_hidden or message.kind in step.shown_kinds:
                 yield from self._write(message, describe_fate(message.fields))
