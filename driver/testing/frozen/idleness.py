@@ -9,24 +9,18 @@ from __future__ import annotations
 
 import contextlib
 import os
-import threading
 import time
 from collections.abc import Callable, Collection
 from pathlib import Path
 
+from raftmon.driver.testing.stepping.threads import ProcessThreads
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.freezer.freezer import is_go
 
-_WORKING = b"RD"  # runs or wants to, or waits for a disk
-# gRPC naps for some milliseconds while it sets a channel up, and then sends the request. These are the relative
-# clock_nanosleep and the nanosleep of x86-64. Python's ``time.sleep`` has an absolute time, and does not match.
-_WORKING_CALLS = (b"230 0x0 0x0 ", b"35 ", b"running")
 _ROUNDS = 2  # a packet is counted just before it wakes its receiver
 _PASSES = 4
 _MIN_NAP_S = 0.0001
 _MAX_NAP_S = 0.002
-_PROCESS_CLOCK = 2  # the kernel's encoding, as in clock_getcpuclockid(3)
-_THREAD_CLOCK = 6
 
 
 class IdlenessWatcher:
@@ -104,52 +98,27 @@ class IdlenessWatcher:
         os.close(self._devices)
 
 
-class _Process:
-    """The threads of a process, except the calling one."""
-
+class _Process(ProcessThreads):
     def __init__(self, pid: int) -> None:
-        self.pid = pid
-        self._stat_files: dict[str, int] = {}
+        super().__init__(pid)
+        self._idle_at_ns: int | None = None  # its CPU time when it was last idle
 
     def is_idle(self) -> bool:
         """Whether all threads slept at one moment: each was seen asleep, and none has used the CPU meanwhile."""
         try:
             for _ in range(_PASSES):
-                used_ns = self._read_used_ns()
-                self._find_threads()
-                if any(map(_is_working, self._stat_files.values())):
+                used_ns = self.read_used_ns()
+                # Without the CPU, a thread can be woken, but it can neither start another one nor begin a nap.
+                has_run = used_ns != self._idle_at_ns
+                if has_run or self.is_own:  # the calling thread's time does not count
+                    self.find()
+                if self.is_any_working() or (has_run and self.is_own and self.is_any_napping()):
                     return False
-                if self.pid == os.getpid() and any(map(_is_napping, self._stat_files)):
-                    return False
-                if self._read_used_ns() == used_ns:
+                if self.read_used_ns() == used_ns:
+                    self._idle_at_ns = used_ns
                     return True
         except OSError:  # a thread has just ended, or the whole process
             self.close()
+            self._idle_at_ns = None
             return not os.path.exists(f"/proc/{self.pid}")
         return is_go(self.pid)  # if its clock stands just before a timer, it wakes for nothing in every pass
-
-    def _find_threads(self) -> None:
-        threads = set(os.listdir(f"/proc/{self.pid}/task")) - {str(threading.get_native_id())}
-        for gone in self._stat_files.keys() - threads:
-            os.close(self._stat_files.pop(gone))
-        for thread in threads - self._stat_files.keys():
-            self._stat_files[thread] = os.open(f"/proc/{self.pid}/task/{thread}/stat", os.O_RDONLY | os.O_CLOEXEC)
-
-    def _read_used_ns(self) -> int:
-        if self.pid != os.getpid():
-            return time.clock_gettime_ns(~self.pid << 3 | _PROCESS_CLOCK)
-        return sum(time.clock_gettime_ns(~int(thread) << 3 | _THREAD_CLOCK) for thread in self._stat_files)
-
-    def close(self) -> None:
-        while self._stat_files:
-            os.close(self._stat_files.popitem()[1])
-
-
-def _is_working(stat_file: int) -> bool:
-    text = os.pread(stat_file, 48, 0)
-    return text[text.rindex(b")") + 2] in _WORKING  # the file begins with "PID (NAME) STATE"
-
-
-def _is_napping(own_thread: str) -> bool:
-    with open(f"/proc/self/task/{own_thread}/syscall", "rb", buffering=0) as call:
-        return call.read(32).startswith(_WORKING_CALLS)

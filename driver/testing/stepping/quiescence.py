@@ -11,6 +11,7 @@ import os
 import time
 from collections.abc import Collection
 
+from raftmon.driver.testing.stepping.threads import ProcessThreads
 from raftmon.monitor.cpu import pin
 from raftmon.setup.process.python_child import wake_in_time
 
@@ -31,11 +32,9 @@ def give_way() -> None:
     wake_in_time()
 
 
-_WORKING = b"RD"  # runs or wants to, or waits for a disk
 _LOOK_S = 0.0002
 _NAP_S = 0.00002
 _CAREFUL_CHECKS = 5  # calls after another process has used the CPU, in which each thread is checked twice
-_CPU_CLOCK = 2  # clock_getcpuclockid(3): the CPU time of all threads of a process
 
 
 class QuiescenceWatcher:
@@ -46,8 +45,7 @@ class QuiescenceWatcher:
     """
 
     def __init__(self, *, on_disk: bool = True) -> None:
-        self._pids: Collection[int] = ()
-        self._stat_files: dict[tuple[int, str], int] = {}  # (pid, thread) -> descriptor of its /proc/.../stat
+        self._processes: dict[int, ProcessThreads] = {}
         self._own_schedstat = -1  # a file descriptor, if the fast check is possible
         self._careful_checks_left = 0
 
@@ -60,17 +58,13 @@ class QuiescenceWatcher:
 
     def watch(self, pids: Collection[int] | None = None) -> None:
         """Watch these processes and no others. Without ``pids``, update the threads of the same processes."""
-        threads = set()
-        self._pids = self._pids if pids is None else pids
-        for pid in self._pids:
-            with contextlib.suppress(OSError):  # it has ended
-                threads |= {(pid, thread) for thread in os.listdir(f"/proc/{pid}/task")}
-
-        for gone in set(self._stat_files) - threads:
-            os.close(self._stat_files.pop(gone))
-        for pid, thread in threads - set(self._stat_files):
+        if pids is not None:
+            for gone in self._processes.keys() - set(pids):
+                self._processes.pop(gone).close()
+            self._processes |= {pid: ProcessThreads(pid) for pid in pids if pid not in self._processes}
+        for process in self._processes.values():
             with contextlib.suppress(OSError):
-                self._stat_files[pid, thread] = os.open(f"/proc/{pid}/task/{thread}/stat", os.O_RDONLY | os.O_CLOEXEC)
+                process.find()
 
     def reached(self, within_s: float) -> bool:
         """Wait until all threads sleep. Return False if they do not within ``within_s``."""
@@ -115,10 +109,9 @@ class QuiescenceWatcher:
     def _used_ns(self) -> int:
         """Return the CPU time of all processes. A process that has ended counts as zero."""
         used_ns = 0
-        for pid in self._pids:
+        for process in self._processes.values():
             with contextlib.suppress(OSError):
-                clock_id = ~pid << 3 | _CPU_CLOCK  # the kernel's encoding, as in clock_getcpuclockid
-                used_ns += time.clock_gettime_ns(clock_id)
+                used_ns += process.read_used_ns()
         return used_ns
 
     def _all_threads_sleep(self) -> bool:
@@ -130,16 +123,9 @@ class QuiescenceWatcher:
         return True
 
     def _is_any_thread_working(self) -> bool:
-        for thread, file in self._stat_files.items():
-            try:
-                text = os.pread(file, 48, 0)
-            except OSError:  # it has just ended
-                os.close(self._stat_files.pop(thread))
-                return True
-
-            state = text[text.rindex(b")") + 2]  # the file begins with "PID (NAME) STATE"
-            if state in _WORKING:
-                self._stat_files = {thread: file, **self._stat_files}  # check this thread first next time
+        for pid, process in self._processes.items():
+            if process.is_any_working():
+                self._processes = {pid: process, **self._processes}  # check this process first next time
                 return True
         return False
 

@@ -73,8 +73,8 @@ def test_a_nap_of_a_native_library_is_work_and_one_of_python_is_not(is_native):
 @pytest.mark.parametrize("is_go", [True, False])
 def test_only_a_go_program_may_use_the_cpu_in_every_pass(is_go, monkeypatch):
     used_ns = itertools.count()
-    monkeypatch.setattr(idleness._Process, "_read_used_ns", lambda _self: next(used_ns))
-    monkeypatch.setattr(idleness, "_is_working", lambda _file: False)
+    monkeypatch.setattr(idleness._Process, "read_used_ns", lambda _self: next(used_ns))
+    monkeypatch.setattr(idleness._Process, "is_any_working", lambda _self: False)
     monkeypatch.setattr(idleness, "is_go", lambda _pid: is_go)
     with contextlib.closing(idleness._Process(os.getppid())) as process:
         assert process.is_idle() is is_go
