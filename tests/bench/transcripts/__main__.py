@@ -14,6 +14,8 @@ import statistics
 import sys
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from tests.bench.transcripts.sessions import EXAMPLES, Outcome, run_session
@@ -25,13 +27,17 @@ _FOLDER = Path(__file__).parents[3] / ".cache" / "transcripts"
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--runs", type=int, default=20, help="runs of each test (default: 20)")
+    parser.add_argument("--jobs", type=int, default=1, help="rounds at a time; they slow each other (default: 1)")
     parser.add_argument("--busy", type=int, default=0, help="busy loops beside the runs (default: none)")
     parser.add_argument("--server", default="etcd", help="a release such as etcd@3.6.18, or a path")
     parser.add_argument("-k", default="", metavar="WORDS", help="select examples, as in pytest")
     parser.add_argument("--beside", type=Path, metavar="FILE", help="also time the tests of this file in each round")
     parser.add_argument("--beside-python", default=sys.executable, metavar="PATH", help="another checkout's, for them")
     parser.add_argument("--folder", type=Path, default=_FOLDER, help="where the runs of failed tests are kept")
-    return parser.parse_args()
+    arguments = parser.parse_args()
+    if arguments.jobs < 1:
+        parser.error("--jobs must be at least 1")
+    return arguments
 
 
 def format_times(seconds: Sequence[float]) -> str:
@@ -49,29 +55,34 @@ def print_table(outcomes: Mapping[str, Sequence[Outcome]]) -> None:
         print(row(name, f"{len(passed)} of {len(runs)}", differing, len(runs) - len(passed) - differing, steps, total))
 
 
-def main() -> int:
-    arguments = parse_arguments()
-    folder = arguments.folder.resolve()
+def run_round(arguments: argparse.Namespace, number: int) -> tuple[list[Outcome], list[Outcome]]:
+    """Return the outcomes of the examples, and of the tests beside them."""
+    folder = arguments.folder.resolve() / f"round-{number}"
     folder.mkdir(parents=True, exist_ok=True)
     server = f"--raftmon-server={Path(arguments.server).resolve() if '/' in arguments.server else arguments.server}"
+    examples = run_session([EXAMPLES, server, "-k", arguments.k], folder)
+    if not arguments.beside:
+        return examples, []
+    others = run_session([arguments.beside.resolve(), server], folder, arguments.beside_python)
+    return examples, [outcome._replace(name=f"beside: {outcome.name}") for outcome in others]
+
+
+def main() -> int:
+    arguments = parse_arguments()
     outcomes: dict[str, list[Outcome]] = defaultdict(list)
     has_failed = False
 
-    with keep_busy(arguments.busy):
-        for number in range(1, arguments.runs + 1):
-            latest = run_session([EXAMPLES, server, "-k", arguments.k], folder)
-            has_failed |= any(outcome.problem for outcome in latest)
-            if arguments.beside:
-                others = run_session([arguments.beside.resolve(), server], folder, arguments.beside_python)
-                latest += [outcome._replace(name=f"beside: {outcome.name}") for outcome in others]
-
-            for outcome in latest:
+    with keep_busy(arguments.busy), ThreadPoolExecutor(arguments.jobs) as pool:
+        rounds = pool.map(partial(run_round, arguments), range(1, arguments.runs + 1))
+        for number, (examples, others) in enumerate(rounds, 1):
+            has_failed |= any(outcome.problem for outcome in examples)
+            for outcome in (*examples, *others):
                 outcomes[outcome.name].append(outcome)
                 if outcome.problem:
                     print(f"round {number}, {outcome.name}: {outcome.problem}", flush=True)
             print(f"round {number} of {arguments.runs} is done", file=sys.stderr)
 
-    print(f"{arguments.server}, beside {arguments.busy} busy processes")
+    print(f"{arguments.server}, {arguments.jobs} at a time, beside {arguments.busy} busy processes")
     print_table(outcomes)
     return int(has_failed)
 
