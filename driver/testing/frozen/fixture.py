@@ -262,7 +262,8 @@ class FrozenRaft(TestRaft):
     def deliver(self, which: Selection = "", *, count: int | None = None) -> list[Message]:
         """Deliver and return the selected messages in flight, or the first ``count``. Their responses stay in flight.
 
-        As ``drop`` and ``duplicate``, it raises NotSetUp if a filter selects nothing.
+        As ``drop`` and ``duplicate``, it raises NotSetUp if a filter selects nothing. The returned messages are
+        ``delivered`` at once. A filter with ``delivered`` finds them only after some node has sent a further packet.
         """
         return self._move(self._select_some("deliver", which, count), Outcome.DELIVERED)
 
