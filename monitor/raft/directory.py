@@ -134,7 +134,6 @@ class Directory:
         self._places: dict[int, tuple[str, int | None]] = {}  # node id -> its IP, and its listening port if known
         self._claims: dict[str, str | None] = {}  # IP in packets -> the IP that the node states; None if ambiguous
         self._names = dict(names or {})  # address -> name, from the topology
-        self._aliases: dict[str, str] = {}  # IP:port that a node states -> the topology's name for its packets' IP
         self._named_by_topology: set[int] = set()
         self._id_by_name: dict[str, int] = {}
 
@@ -227,7 +226,11 @@ class Directory:
         claimed_host = self._claims.get(host) or host
         claimed = address if claimed_host == host else f"{claimed_host}:{port}"
         names = (self._names.get(each) for each in (address, host, claimed, claimed_host))
-        return next(filter(None, names), None) or self._aliases.get(claimed, claimed)
+        is_shared = self._claims.get(host, host) is None  # then the first node's name may be in ``renamed``
+        name = next(filter(None, names), None) or (address if is_shared else self.renamed.get(claimed, claimed))
+        if claimed != address and len(self.renamed) < _MAX_NODES:  # earlier messages may be labelled by the address
+            self.renamed.setdefault(address, name)
+        return name
 
     def claimed(self, address: str, seen_at: str) -> str:
         """Record that a peer at the host ``seen_at`` identifies itself as ``address`` (``IP:port``). Return its name.
@@ -235,14 +238,14 @@ class Directory:
         Two different statements from one host are ignored: nodes on one host (loopback) cannot be distinguished.
         """
         host, _, port = address.rpartition(":")
-        if seen_at != host and port and max(len(self._claims), len(self._aliases)) < _MAX_NODES:
+        if seen_at != host and port and max(len(self._claims), len(self.renamed)) < _MAX_NODES:
             first_claim = self._claims.setdefault(seen_at, host)
             if first_claim is not None and first_claim != host:
                 self._claims[seen_at] = None
             elif first_claim is not None:
                 seen = f"{seen_at}:{port}"
                 if self.party(address) == address and (name := self.find_given_name(seen)):
-                    self._aliases[address] = self.renamed[address] = name
+                    self.renamed[address] = name
                 self.renamed.setdefault(seen, self.party(address))
         return self.party(address)
 

@@ -60,3 +60,10 @@ def test_a_given_name_wins_over_the_address_that_a_node_states():
 def test_a_name_for_the_stated_address_also_names_the_one_in_the_packets():
     directory = Directory({"10.78.2.2": "n2"})
     assert directory.claimed("10.78.2.2:4321", "10.77.2.2") == directory.party("10.77.2.2:4321") == "n2"
+
+
+def test_another_port_of_a_host_is_renamed_once_that_host_has_stated_its_address():
+    directory = Directory()
+    earlier = directory.party("10.77.2.2:2888")
+    directory.claimed("10.78.2.2:3888", "10.77.2.2")
+    assert directory.party("10.77.2.2:2888") == directory.renamed[earlier] == "10.78.2.2:2888"
