@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.value_shapes import is_store
 from raftmon.driver.histories.operation import Operation
 from raftmon.setup.util.byte_texts import parse_bytes
 from raftmon.setup.util.numeric_order import sort_numerically
@@ -68,6 +67,11 @@ class StoresAgree:
             harmless=_DOUBTFUL,
             unknown=unknown if last else "no node reported its hash",
         )
+
+
+def is_store(value: Any) -> bool:
+    """Whether a value is the revision and the hash of a node's store."""
+    return isinstance(value, Mapping) and isinstance(value.get("revision"), int) and value.get("hash") is not None
 
 
 def _find_last_responses(queries: list[Operation], findings: Findings) -> dict[str, Operation]:

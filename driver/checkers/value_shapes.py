@@ -18,15 +18,11 @@ from typing import Any
 
 import numpy as np
 
+from raftmon.driver.checkers.stores_agree import is_store
 from raftmon.driver.checkers.zones.observations import CAS, FUNCTIONS, READ, WRITE
 from raftmon.driver.histories.functions import AND_GET, READS, SWAPPING
 from raftmon.driver.histories.history import History, freeze, is_number, is_pair
 from raftmon.driver.histories.operation import Operation
-
-
-def is_store(value: Any) -> bool:
-    """Whether a value is the revision and the hash of a node's store."""
-    return isinstance(value, Mapping) and isinstance(value.get("revision"), int) and value.get("hash") is not None
 
 
 def _pair_of(value: Any) -> list[Any] | None:
