@@ -74,7 +74,8 @@ def test_nobody_is_asked_who_need_not_talk(tmp_path, how):
 def test_a_run_reports_only_nodes_that_never_talked(tmp_path, peers, reports):
     system = tmp_path / "system.py"
     system.write_text(TALK_ON_WRITES.replace("*peers", peers))
-    done = raftmon("run", "--system", system, "--fault", "none", "--duration", "1", "--store", tmp_path / "store")
+    options = ("--fault", "none", "--duration", "1", "--start-timeout", "20")  # the final check waits that long in vain
+    done = raftmon("run", "--system", system, *options, "--store", tmp_path / "store")
     output = " ".join(re.split(r"[\s│]+", done.stdout))  # without the box around the verdict
     assert "judging" in output, done.stderr
     assert output.count("exchanged no data") == reports
