@@ -71,6 +71,8 @@ def _links_with_data(capture: Path) -> Iterator[str]:
 
     with contextlib.suppress(RaftmonError):  # a truncated capture is used as far as it goes
         for packet in islice(read_capture(capture), _MAX_PACKETS):
+            if not packet.data:  # it only carries the monitor's comment
+                continue
             segment = read_segment(packet.data)
             has_data = bool(segment.payload) if segment is not None else packet.data[_IP_PROTOCOL] != _ICMP
             if has_data or parse_treatment(packet.comment).steps:

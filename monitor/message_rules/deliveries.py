@@ -1,10 +1,12 @@
 """Collects when the messages that the monitor sent itself reached their receivers.
 
 Such a message is in no recorded packet. Its report therefore travels in the comment of the next recorded one.
+A reader that cannot wait for that calls ``QueueLoop.record_deliveries``.
 """
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -17,6 +19,7 @@ from raftmon.monitor.splice.splicer import Splicer
 
 _MAX_REPORTS = 100_000
 _MAX_REPORTS_PER_PACKET = 250  # a comment has at most 64 KiB
+_MAX_ACK_DELAY_NS = 500_000_000  # TCP's limit; Linux takes 40 to 200 ms
 
 
 class DeliveryLog:
@@ -32,6 +35,10 @@ class DeliveryLog:
         """Note that a message arrived at this time, or was given up."""
         self._reports.append((message, time_ns, has_arrived))
 
+    def count_comments(self) -> int:
+        """Return the number of comments that the reports so far need."""
+        return math.ceil(len(self._reports) / _MAX_REPORTS_PER_PACKET)
+
     def take_comment(self, packet_ns: int) -> str:
         """Return the reports up to a packet's time, for its comment. Later ones might precede their messages."""
         taken: list[DeliveryReport] = []
@@ -46,6 +53,7 @@ class DeliveryLog:
 
 class _Insertion(NamedTuple):
     end_offset: int
+    inserted_ns: int
     sent_ns: int | None  # None if a part had to wait for the receiver's window
     heads: Sequence[MessageHead]
 
@@ -72,7 +80,7 @@ class InsertionWatch:
             # An acknowledgement may be delayed by 40 ms, so the time of sending is closer to the arrival.
             sent_ns = now_ns if sum(map(len, packets)) > len(data) else None
             by_direction = self._unacknowledged.setdefault(splicer, {})
-            by_direction.setdefault(forth, deque()).append(_Insertion(end_offset, sent_ns, heads))
+            by_direction.setdefault(forth, deque()).append(_Insertion(end_offset, now_ns, sent_ns, heads))
         return packets
 
     def confirm(self, splicer: Splicer, now_ns: int) -> None:
@@ -83,6 +91,14 @@ class InsertionWatch:
                 insertion = insertions.popleft()
                 for head in insertion.heads:
                     head.report_delivery(insertion.sent_ns or now_ns, has_arrived=True)
+
+    def awaits_acknowledgement(self, now_ns: int) -> bool:
+        """Whether a message may have arrived, and its receiver still delays the acknowledgement."""
+        return any(
+            insertions and now_ns - insertions[-1].inserted_ns < _MAX_ACK_DELAY_NS
+            for by_direction in self._unacknowledged.values()
+            for insertions in by_direction.values()
+        )
 
 
 def report_lost(heads: Sequence[MessageHead], now_ns: int) -> None:

@@ -45,6 +45,11 @@ def test_only_data_joins_nodes_or_a_packet_that_a_rule_stopped(tmp_path, packets
     assert sorted(apart(("n1", "n2", "n3"), counts, tmp_path / "packets.pcapng")) == groups
 
 
+def test_a_packet_that_only_carries_a_comment_joins_no_nodes(tmp_path):
+    counts = captured(tmp_path / "packets.pcapng", [("n1->n2", b"", "monitor delivered 1>2:77 0 us ago")])
+    assert apart(("n1", "n2"), counts, tmp_path / "packets.pcapng") == [["n1"], ["n2"]]
+
+
 def test_without_a_capture_every_packet_counts(tmp_path):
     assert apart(("n1", "n2"), {"n1->n2": 1, "n1->c1": 9}, tmp_path / "absent") == [["n1", "n2"]]
 

@@ -34,7 +34,8 @@ WITHOUT_HOSTS = {
         wait_healthy find_leader find_busiest_group has_read_message logs_at query term""",
     "members": "roles",
     "monitor": """acts add_given begin close continue_reports flush give heal held lift lose node notes pause release
-        remove restore resume rules stats stop switch_set_up take_acts triggers variables watch windows""",
+        record_deliveries remove restore resume rules stats stop switch_set_up take_acts triggers variables
+        watch windows""",
     "clients": "",
     "history": "operations assert_stores_equal assert_valid check incidents outages",
     "load": "await_compaction await_recovery check_progress close end_faults restore_rules wait",

@@ -38,3 +38,21 @@ def test_a_message_that_exceeds_the_window_has_arrived_only_at_its_acknowledgeme
     server.send()
 
     assert network.take_reports() == [("1000>9:100", True, 7)]
+
+
+def test_an_acknowledgement_is_awaited_until_it_comes_or_tcp_may_delay_it_no_longer():
+    network = Network(STREAMS, "MsgVote hold")
+    caller, server = network.connect()
+    transmit(caller, server, b"MsgVote".ljust(31_000), b"\n".rjust(31_000))
+    awaits = network.messages.awaits_acknowledgement
+    assert not awaits(network.now_ns)
+
+    server.window = 0
+    network.load()
+    network.wait()
+    assert awaits(network.now_ns + 499_000_000)
+    assert not awaits(network.now_ns + 500_000_000)
+
+    server.window = 60_000
+    server.send()
+    assert not awaits(network.now_ns)

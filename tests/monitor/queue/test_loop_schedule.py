@@ -190,6 +190,23 @@ def test_a_delivery_is_reported_in_the_comment_of_the_next_packet():
     assert ["2380>41234:77" in frame.comment for frame in simulation.backlog.frames] == [True, False]
 
 
+@pytest.mark.parametrize(("count", "per_packet"), [(0, []), (1, [1]), (300, [250, 50])])
+def test_on_request_empty_packets_carry_the_reports_of_deliveries(count, per_packet):
+    simulation = SimulatedLoop()
+    for seq in range(count):
+        simulation.loop.deliveries.add(StreamPosition(2380, 41234, seq), 0, has_arrived=True)
+    simulation.post(5, lambda: None)
+    early = simulation.sample(lambda: len(simulation.backlog.frames), 40)
+    answers = simulation.post(50, simulation.loop.record_deliveries)
+
+    simulation.run(stop_ms=100)
+
+    assert (early, answers[0].result()) == ([0], True)
+    frames = simulation.backlog.frames
+    assert [(frame.data, frame.comment.count("delivered")) for frame in frames] == [(b"", n) for n in per_packet]
+    assert simulation.handler.link_packets.total() == len(frames)  # or else they would hide packets that were lost
+
+
 def test_new_message_rules_first_see_all_that_was_delivered_between_nodes_even_without_a_recorder():
     kernel = FakeKernelPath()
     simulation = SimulatedLoop("n2->n1 drop", kernel_path=kernel)

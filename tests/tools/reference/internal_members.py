@@ -37,7 +37,7 @@ INTERNAL_MEMBERS = {
     "TestCluster": "__init__ close seed_choices fault_count has_read_message",
     "TestHistory": "__init__",
     "TestMembers": "__init__",
-    "TestMonitor": "__init__ close node begin add_given switch_set_up take_acts kill start stop",
+    "TestMonitor": "__init__ close node begin add_given switch_set_up take_acts kill start stop record_deliveries",
     "TestRaft": "__init__ close heal_at_end list_unread_types need_all_read need_connected need_asked "
     "describe_power_cuts choose_group_of_keys prepare",
     "FrozenRaft": "change_node adopt_client check_rules get_ahead overtake await_term paused follower_serves "
