@@ -140,6 +140,10 @@ class TestCluster:
     def _frozen(self) -> FrozenMode | None:
         return self.inner.frozen if isinstance(self.inner, ObservedCluster) else None
 
+    def _record_arrivals(self) -> None:
+        if self._frozen is not None:
+            self._frozen.record_arrivals()
+
     def _require_time(self, call: str, instead: str) -> None:
         if self._frozen is not None:
             raise InputError(f"{call} needs running time, and this test is frozen: {instead}")
@@ -328,6 +332,7 @@ class TestCluster:
         """
         if not isinstance(where, str | None):
             raise InputError(f"cluster.messages: {where!r} is not a filter: give a text, such as 'n1->n2 MsgVote'")
+        self._record_arrivals()
         try:
             return select_by_filter(self.inner.folder.path, where, [kind] if isinstance(kind, str) else kind)
         except InputError as error:
@@ -335,11 +340,13 @@ class TestCluster:
 
     def logs_at(self, seconds: float | None = None, group: str | None = None) -> LogGrid:
         """Return what the messages prove about each node's Raft log: now, or at a time such as a message's ``at_s``."""
+        self._record_arrivals()
         return read_live_logs(self.inner.folder.path, seconds, group)
 
     def query(self, sql: str, *values: object) -> list[Any]:
         """Return the rows of a query on the messages so far (docs/reference/formats.md). ``values`` fill ``?``."""
         folder = self.inner.folder.path
+        self._record_arrivals()
         caught_up(folder)
         with open_messages(folder) as recording:
             try:

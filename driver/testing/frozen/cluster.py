@@ -34,7 +34,8 @@ _POLL_S = 0.002
 class FrozenCluster(SteppedCluster):
     """Holds the clocks of a cluster, and the messages of one Raft group. Raises InputError if that is impossible.
 
-    The thread that has created it takes the steps. Any thread may call ``add_note`` and ``change_node``.
+    The thread that has created it takes the steps. Any thread may call ``add_note``, ``change_node`` and
+    ``record_arrivals``.
     """
 
     def __init__(self, cluster: Cluster, group: str) -> None:
@@ -216,11 +217,23 @@ class FrozenCluster(SteppedCluster):
         self.member_names = dict(read_member_names(self._recording.database))
         return self.journal.is_recorded
 
+    def record_arrivals(self) -> None:
+        """See ``FrozenMode``. No step does this, because an acknowledgement may take 40 ms. Raises NotSetUp."""
+        assert self._cluster.monitor is not None
+        if self.is_own_thread:
+            self.catch_up()  # first, so that the transcript does not depend on the test's questions
+        if not until(self._cluster.monitor.record_deliveries, _PATIENCE_S, _POLL_S):
+            raise NotSetUp("the monitor does not stop delivering messages")
+        if self.is_own_thread and not self._idleness.reached(_PATIENCE_S):
+            raise NotSetUp(f"{self._idleness.name_busy()} was still working {_PATIENCE_S:g} s after a step")
+
     def select(self, condition: str, messages: Sequence[HeldMessage]) -> list[HeldMessage]:
         """Return those of the messages that match a filter. Raises InputError."""
         if not condition:
             return list(messages)
         self.catch_up()
+        if any(held.has_arrived for held in messages):  # as a copy
+            self.record_arrivals()
         after_id = min((held.id for held in messages), default=self._last_id) - 1
         ids = {message.id for message in self._recording.select(Filter(condition, after_id=after_id))}
         return [held for held in messages if held.id in ids]

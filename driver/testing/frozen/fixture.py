@@ -262,8 +262,7 @@ class FrozenRaft(TestRaft):
     def deliver(self, which: Selection = "", *, count: int | None = None) -> list[Message]:
         """Deliver and return the selected messages in flight, or the first ``count``. Their responses stay in flight.
 
-        As ``drop`` and ``duplicate``, it raises NotSetUp if a filter selects nothing. The returned messages are
-        ``delivered`` at once. A filter with ``delivered`` finds them only after some node has sent a further packet.
+        As ``drop`` and ``duplicate``, it raises NotSetUp if a filter selects nothing.
         """
         return self._move(self._select_some("deliver", which, count), Outcome.DELIVERED)
 
@@ -349,10 +348,19 @@ class FrozenRaft(TestRaft):
 
     # Waiting.
 
-    @_ordinary_unless_frozen
     def catch_up(self) -> None:
         """Wait until ``peek`` sees all that was sent so far."""
-        self._cluster.catch_up()
+        if self.is_frozen and self._calls.takes_steps:
+            self._cluster.catch_up()
+        else:
+            self.record_arrivals()  # on this thread, ``peek`` waits for nothing
+            super().catch_up()
+
+    @_ordinary_unless_frozen
+    def peek(self, condition: str, where: Where = bool, *, after: Message | int | None = 0) -> list[Message]:
+        """Return ``messages``. While time stands still, none is missing."""
+        self.record_arrivals()
+        return super().peek(condition, where, after=after)
 
     @_ordinary_unless_frozen
     def within(self, ask: Callable[[], T | None], timeout_s: float) -> T | None:
@@ -467,6 +475,7 @@ class FrozenRaft(TestRaft):
 
     def logs(self) -> LogGrid:
         """Return the ``state`` of all nodes. ``print`` draws their logs."""
+        self.record_arrivals()
         self.catch_up()
         grid = read_logs(Recording.open(self._inner.folder.path), group=self.group)
         return LogGrid(map(self._correct_role, grid.values())) if self.is_frozen else grid
@@ -528,6 +537,11 @@ class FrozenRaft(TestRaft):
     def release_messages(self) -> contextlib.AbstractContextManager[None]:
         """See ``FrozenMode``."""
         return self._cluster.release_messages()
+
+    def record_arrivals(self) -> None:
+        """See ``FrozenMode``."""
+        if self.is_frozen:
+            self._cluster.record_arrivals()
 
     def adopt_client(self, client: object, node: str) -> None:
         """See ``FrozenMode``."""

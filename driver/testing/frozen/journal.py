@@ -130,7 +130,7 @@ class Journal:
         return not any(self._unmatched.values())
 
     def read_message(self, held: HeldMessage) -> Message:
-        """Return a held message with its fate so far. The recording learns that only with some later packet."""
+        """Return a held message with its fate so far. A step that asked the recording would have to wait for it."""
         message = self.messages[held.id]
         if held.outcome is Outcome.IN_FLIGHT and not held.has_arrived:
             return message

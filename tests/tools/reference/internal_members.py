@@ -41,6 +41,6 @@ INTERNAL_MEMBERS = {
     "TestRaft": "__init__ close heal_at_end list_unread_types need_all_read need_connected need_asked "
     "describe_power_cuts choose_group_of_keys prepare",
     "FrozenRaft": "change_node adopt_client check_rules get_ahead overtake await_term paused follower_serves "
-    "catch_up wait_started release_messages",
+    "catch_up wait_started release_messages record_arrivals",
 }
 """By class, the members' names with spaces between them. They are also left out in its subclasses."""
