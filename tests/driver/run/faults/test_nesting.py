@@ -126,5 +126,6 @@ def test_the_release_hides_no_failure_of_a_node(fixture, simulation):
     simulation.crash("n1")
     fixture.kill("n1")
     simulation.processes["n2"].send_signal(signal.SIGSTOP)
+    eventually(lambda: fixture.inner.stopped("n2"), "the stop")
     fixture.inner.release_holds()
     assert [read_state(fixture, node) for node in fixture.nodes] == ["dead", "paused", "running"]
