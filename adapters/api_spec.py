@@ -279,3 +279,8 @@ def escape_braces(text: str) -> str:
 def prefixed_key(prefix: str, key: object) -> str:
     """Return the source of an f-string. ``prefix`` may name the script's variables, as ``{s}:``. ``key`` stays text."""
     return "f" + repr(prefix + escape_braces(str(key)))
+
+
+def draw_value(random: Random, values: Values) -> Any:
+    """Draw one of the values of an argument."""
+    return values(random) if callable(values) else random.choice(values)

@@ -106,7 +106,7 @@ class Client(Protocol):
         """Return the value of ``key``, or None. The read is linearizable unless the adapter's options say otherwise."""
 
     def write(self, key: str, value: Any) -> None:
-        """Set ``key``."""
+        """Set ``key``. etcd's client stores ``value`` as JSON, so a recorded string has quotes."""
 
     def cas(self, key: str, expected: Any, new: Any) -> None:
         """Set ``key`` to ``new`` if its value is ``expected``. Otherwise raise Definite, with ``seen`` if known."""
@@ -118,9 +118,8 @@ class Client(Protocol):
 class Adapter(Protocol):
     """A system under test.
 
-    ``raftmon.adapters.hooks`` has the attributes and methods that it may also have, with their defaults, and
-    ``raftmon.adapters.capabilities`` has its optional operations. A client's attribute ``process`` is set to the
-    process id, whenever it changes.
+    ``AdapterHooks`` has the attributes and methods that it may also have, and capabilities are its optional operations.
+    A client's attribute ``process`` is set to the process id, whenever it changes.
     """
 
     name: str

@@ -475,6 +475,3 @@ class LogTransactions(Protocol):
 
         Without ``commit``, the transaction is aborted at the end. Raises Definite if it was aborted.
         """
-
-
-__all__ = [name for name, value in list(globals().items()) if getattr(value, "__module__", "") == __name__]

@@ -35,14 +35,15 @@ class SearchedSystem:
     """How ``raftmon search`` delivers the messages of a system one by one.
 
     ``network`` is the class that controls them (``ControlledNetwork``), and ``program`` the function that draws the
-    clients' operations (``driver/search/messages/generator.py``). Both may be given as ``module:name``. ``options`` are
-    the adapter's. ``never`` are the kinds of messages that must not be copied. ``timers`` and ``crashes`` are those of
+    clients' operations (``driver/tools/search/messages/generator.py``). Both may be given as ``module:name``.
+    ``options`` are the adapter's.
+    ``never`` are the kinds of messages that must not be copied. ``timers`` and ``crashes`` are those of
     a ``Draw``. With ``in_order``, connections rely on every message, so none may be copied or lost. ``again`` is how
     often a schedule with a finding is repeated.
     """
 
     network: Callable[..., Any] | str = "raftmon.driver.testing.stepping.spliced_network:SplicedNetwork"
-    program: Callable[..., Any] | str = "raftmon.driver.search.messages.generator:drawn_operations"
+    program: Callable[..., Any] | str = "raftmon.driver.tools.search.messages.generator:drawn_operations"
     options: Mapping[str, Any] = field(default_factory=dict)
     never: Collection[str] = ()
     timers: bool = True

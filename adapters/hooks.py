@@ -75,7 +75,7 @@ class AdapterHooks:
     ``most_voters``
         how many nodes vote at most, if a larger cluster has nodes that do not; None means that all vote
     ``client_class()``
-        the class of ``connect``'s result (``clients_are``); a workload that needs a missing capability is refused
+        the class of ``connect``'s result, so that a workload that needs a missing capability is refused
         before any node starts
     ``speaks``
         the name of a codec (``raftmon list codecs``) that decodes the traffic between nodes; not needed if the codec's
@@ -100,7 +100,7 @@ class AdapterHooks:
     ``node_flags_option``
         the option that takes the flags with which a test starts one node
     ``forcing_flags``
-        the names of the flags with which a node rewrites its log, against Raft's rules
+        the names of the flags with which a node rewrites its log, which Raft forbids
     ``list_alarms(node, timeout_s)``
         the names of the alarms that a node reports
     ``find_waiver(node, error, timeout_s)``

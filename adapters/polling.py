@@ -33,7 +33,8 @@ _LAST_ATTEMPT = threading.local()
 def ask_until(ask: Callable[[float], bool], timeout_s: float, pause_s: float) -> bool:
     """Call ``ask(left_s)`` every ``pause_s`` until it returns true. Return False if it did not within ``timeout_s``.
 
-    An exception means *not yet*, except for ``waiting.MISTAKES``. The last exception is kept for ``why_not_yet``.
+    An exception means *not yet*, except for a mistake such as a NameError or an InputError. The last exception is
+    kept, so that raftmon can say why a node is not ready.
     """
     deadline = time.monotonic() + timeout_s
     _LAST_ATTEMPT.error = None

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from raftmon.adapters.capabilities import Learners, Members, MoveLeader
+from raftmon.setup.disks.pages import Disk
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import STOP_GRACE_S
 
@@ -56,6 +58,17 @@ class RaftTraits:
         whether a leader keeps the entries after a snapshot that it has sent, while the follower installs it
     ``repairs_torn_writes``
         whether a node starts by itself after a power cut that left only some sectors of an unsynced append
+    ``weakest_disk``
+        the weakest ``disk`` of the fault ``power-cut`` that a node survives: ``ext4``; ``renames`` if it syncs the
+        folder of each rename and removal that it relies on; ``posix`` if it also does so for each new file
+    ``window_appends``
+        how many appends a leader sends to a follower without an acknowledgement; None if that is not known
+    ``silent_connection_s``
+        after how long a node replaces a connection on which nothing arrives; None if it waits for TCP to retransmit
+    ``catch_up_timeouts``, ``refusal_timeouts``
+        bounds of the test scripts, in longest election timeouts: how long a running node may lag behind its leader
+        after a heal (needs ``Inspect``), and for how long one request of an operator may make all writes fail; None if
+        there is no such bound
     ``always_pre_votes``, ``serves_at_followers``, ``answers_old_leader``, ``syncs_snapshots``
         whether every election begins with a pre-vote, whose refusal tells a later term (9.6); a follower serves reads
         and forwards writes; a node responds to the leader of an earlier term; a node syncs a snapshot before it
@@ -86,6 +99,11 @@ class RaftTraits:
     snapshot_writes: int | None = None
     defers_compaction: bool = False
     repairs_torn_writes: bool = False
+    weakest_disk: str = "ext4"
+    window_appends: int | None = None
+    silent_connection_s: float | None = None
+    catch_up_timeouts: float | None = None
+    refusal_timeouts: float | None = None
     always_pre_votes: bool = False
     serves_at_followers: bool = False
     answers_old_leader: bool = False
@@ -106,7 +124,15 @@ class RaftTraits:
         if self.reads not in READS:
             raise InputError(f"RaftTraits: reads is {self.reads!r}: give {' or '.join(READS)}")
 
-        for name in ("append_entries", "append_bytes", "snapshot_writes"):
+        if self.weakest_disk not in list(Disk):
+            raise InputError(f"RaftTraits: weakest_disk is {self.weakest_disk!r}: give {' or '.join(Disk)}")
+
+        for name in ("silent_connection_s", "catch_up_timeouts", "refusal_timeouts"):
+            bound = getattr(self, name)
+            if bound is not None and not (isinstance(bound, int | float) and bound > 0):
+                raise InputError(f"RaftTraits: {name} is {bound!r}: give a positive number, or None")
+
+        for name in ("append_entries", "append_bytes", "snapshot_writes", "window_appends"):
             limit = getattr(self, name)
             if limit is not None and (not isinstance(limit, int) or limit < 1):
                 raise InputError(f"RaftTraits: {name} is {limit!r}: give a positive integer, or None")
@@ -157,4 +183,29 @@ def lacks_snapshots(adapter: object) -> str | None:
     """Return why a test cannot make a leader send a snapshot, or None."""
     if traits_of(adapter).snapshot_writes is None:
         return "the adapter cannot make this server send a snapshot early (trait snapshot_writes)"
+    return None
+
+
+def lacks_members(adapter: object) -> str | None:
+    """Return why a system's members cannot be changed as in chapter 4 of the thesis, or None."""
+    if not isinstance(adapter, Members):
+        return "the adapter cannot change members (capability Members)"
+    if not traits_of(adapter).changes_voters:
+        return "the adapter does not declare that a membership change is an entry of the log (trait changes_voters)"
+    return None
+
+
+def lacks_learners(adapter: object) -> str | None:
+    """Return why a system has no members without a vote, or None."""
+    if not isinstance(adapter, Learners):
+        return "the adapter cannot add learners (capability Learners)"
+    return lacks_members(adapter)
+
+
+def lacks_transfer(adapter: object) -> str | None:
+    """Return why a system's leadership cannot be transferred as in section 3.10, or None."""
+    if not isinstance(adapter, MoveLeader):
+        return "the adapter cannot transfer the leadership (capability MoveLeader)"
+    if not traits_of(adapter).timeout_now:
+        return "the adapter does not declare that a transfer uses TimeoutNow (trait timeout_now)"
     return None

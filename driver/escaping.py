@@ -77,3 +77,8 @@ def _as_text(match: re.Match[str]) -> str:
     if match["mention"]:
         return found + _JOINER
     return f"{found}\\" if found.isdecimal() else f"\\{found}"
+
+
+def in_short(sentence: str, most: int = 200) -> str:
+    """Return the sentence, shortened to ``most`` characters."""
+    return sentence if len(sentence) <= most else sentence[: most - 1] + "…"

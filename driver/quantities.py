@@ -79,8 +79,11 @@ def format_duration(ms: float) -> str:
 
 
 def counted(count: int, noun: str) -> str:
-    """Return ``1 run`` or ``1,200 runs``."""
-    return f"{count:,} {noun}{'s' * (count != 1)}"
+    """Return ``1 run``, ``1,200 runs`` or ``2 properties``."""
+    if count == 1:
+        return f"1 {noun}"
+    plural = f"{noun[:-1]}ies" if re.search("[^aeiou]y$", noun) else f"{noun}s"
+    return f"{count:,} {plural}"
 
 
 def count_outcomes(ok: int, fail: int, info: int, conflicts: int) -> str:

@@ -118,6 +118,11 @@ class MonitorConfig:
         """Return the offset from CLOCK_MONOTONIC to UNIX time."""
         return self.wall_ns - self.monotonic_ns
 
+    @property
+    def only_system(self) -> str | None:
+        """The system of all traffic between the hosts. None if attached, because such hosts may also run others."""
+        return None if self.mode == "attach" else self.decode
+
     @classmethod
     def of_topology(
         cls, topology: Topology, folder: Path, *, monotonic_ns: int, wall_ns: int, queue: int = 0, **options: Any

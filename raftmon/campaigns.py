@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from raftmon.driver.search.api.config import ApiSearchConfig
-from raftmon.driver.search.api.records import ApiSearchResult, FoundProgram
-from raftmon.driver.search.api.runner import SearchListener, search_api
-from raftmon.driver.search.faults.config import FaultSearchConfig, FaultSearchResult, FoundViolation, trial_config
-from raftmon.driver.search.faults.runner import search_faults
-from raftmon.driver.search.faults.shrinker import ShrinkConfig, ShrinkResult, shrink_run
-from raftmon.driver.search.messages.records import FoundSchedule
-from raftmon.driver.search.messages.runner import MessageSearchConfig, MessageSearchResult, search_messages
+from raftmon.driver.tools.search.api.config import ApiSearchConfig
+from raftmon.driver.tools.search.api.records import ApiSearchResult, FoundProgram
+from raftmon.driver.tools.search.api.runner import SearchListener, search_api
+from raftmon.driver.tools.search.faults.config import FaultSearchConfig, FaultSearchResult, FoundViolation, trial_config
+from raftmon.driver.tools.search.faults.runner import search_faults
+from raftmon.driver.tools.search.faults.shrinker import ShrinkConfig, ShrinkResult, shrink_run
+from raftmon.driver.tools.search.messages.records import FoundSchedule
+from raftmon.driver.tools.search.messages.runner import MessageSearchConfig, MessageSearchResult, search_messages
 
 __all__ = [
     "ApiSearchConfig",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
-from raftmon.driver.search.api.scenario_file import play_program, without
-from raftmon.driver.search.messages.scenario_file import play_steps
+from raftmon.driver.tools.search.api.scenario_file import play_program, without
+from raftmon.driver.tools.search.messages.scenario_file import play_steps
 
 __all__ = ["CouldNotSetUp", "Scenario", "Stage", "play_program", "play_steps", "without"]

@@ -16,7 +16,10 @@ _ASK_AGAIN_S = 0.05
 
 
 class LineAdapter:
-    """Nodes respond to ``status`` with ``leader`` (whether the node leads), ``term``, ``applied`` and ``now_ns``."""
+    """Base class of an adapter for the line protocol (docs/reference/line-protocol.md).
+
+    Nodes respond to ``status`` with ``leader`` (whether the node leads), ``term``, ``applied`` and ``now_ns``.
+    """
 
     client_port: int
     outcomes: ClassVar[Sequence[Row]]

@@ -16,9 +16,10 @@ from typing import Any, NamedTuple
 from raftmon.adapters.consul.adapter import OUTCOMES
 from raftmon.adapters.outcomes import Row as ErrorRow
 from raftmon.adapters.outcomes import judge
-from raftmon.driver.analysis.captures.conversation import ANY_EFFECT, NotUnderstood
-from raftmon.driver.analysis.captures.data_sets import UNCERTAIN
-from raftmon.driver.analysis.captures.effects import (
+from raftmon.driver.histories.byte_text import text
+from raftmon.driver.tools.captures.conversation import ANY_EFFECT, NotUnderstood
+from raftmon.driver.tools.captures.data_sets import UNCERTAIN
+from raftmon.driver.tools.captures.effects import (
     CAS,
     DELETE,
     FAIL,
@@ -34,8 +35,7 @@ from raftmon.driver.analysis.captures.effects import (
     key_of,
     keys_under,
 )
-from raftmon.driver.analysis.captures.http import HttpConversation, HttpExchange
-from raftmon.driver.histories.byte_text import text
+from raftmon.driver.tools.captures.http import HttpConversation, HttpExchange
 
 _START = re.compile(
     rb"(?:GET|PUT|POST|DELETE|HEAD) /v1/"

@@ -88,7 +88,8 @@ _PLACEHOLDERS = {
 """The known and the required placeholders of each template."""
 _TRAIT_TYPES: dict[str, type] = {
     **{field.name: bool for field in dataclasses.fields(RaftTraits) if isinstance(field.default, bool)},
-    **dict.fromkeys(("append_entries", "append_bytes", "snapshot_writes"), int),
+    **dict.fromkeys(("append_entries", "append_bytes", "snapshot_writes", "window_appends"), int),
+    "weakest_disk": str,
 }
 
 

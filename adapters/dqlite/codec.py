@@ -389,6 +389,6 @@ CODEC = Codec(
         asks_voters=True,
         acks_indexed=True,
         change_types=frozenset({3}),
-        not_asked="acknowledgements carry the end of the follower's log: rules about them are not checked",
+        not_asked="acknowledgements carry the end of the follower's log: their properties are not checked",
     ),
 )

@@ -289,5 +289,6 @@ CODEC = Codec(
         asks_voters=True,
         founding_term=1,
         heartbeats_match=True,
+        shows_snapshots=True,
     ),
 )

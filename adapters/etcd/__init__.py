@@ -1,4 +1,12 @@
-"""etcd."""
+"""etcd.
+
+Its clients differ in what they may hide from their caller:
+
+- ``client.py`` is for histories. It never repeats a call, and says whether a failed one can have had an effect.
+- ``api.py`` sets things up and asks members. It logs in and repeats a refused call. ``request_client.py`` extends it.
+- ``scripts/connection.py`` tests the API itself, with the requests of the server's own release and any token.
+- ``endpoint.py`` has the JSON gateway, for processes that must do without gRPC's threads.
+"""
 
 from raftmon.adapters.declarations import Documented, SearchedSystem, SystemKind
 
@@ -9,7 +17,7 @@ _PROMISED = Documented(
 )
 _SEARCHED = SearchedSystem(
     "raftmon.adapters.etcd.network:EtcdNetwork",
-    "raftmon.driver.search.messages.generator:drawn_program",
+    "raftmon.driver.tools.search.messages.generator:drawn_program",
     # Nothing happens by itself during a schedule. Members change immediately: the check would refuse that for 5 s after
     # a node's start.
     options={"heartbeat_ms": 1000, "election_ms": 10_000, "server_flags": ["--strict-reconfig-check=false"]},

@@ -10,10 +10,8 @@ import collections
 import contextlib
 import hashlib
 import itertools
-import os
 import re
 import threading
-import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -22,84 +20,12 @@ from typing import Any, NamedTuple, TypeVar
 import grpc
 from etcd3.etcdrpc import kv_pb2, rpc_pb2, rpc_pb2_grpc
 
+from raftmon.adapters.etcd.channels import open_channel, range_end, watch_requests
 from raftmon.adapters.etcd.endpoint import Endpoint, LoginFailed, Metadata, make_metadata, needs_login
 from raftmon.adapters.etcd.plain_grpc import CallFailed
-from raftmon.adapters.tls_identity import NODE_NAME, TlsIdentity
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.util.background import run_in_background
-
-# gRPC's fork handlers would delay a process that starts others. Nothing here forks without exec.
-os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
-os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
 T = TypeVar("T")
-
-CONNECT_S = 0.5
-CHANNEL_OPTIONS = (
-    ("grpc.enable_retries", 0),  # no retry policy, and none of gRPC's "transparent" retries
-    ("grpc.use_local_subchannel_pool", 1),  # a new client gets a new TCP connection instead of sharing an old one
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.min_reconnect_backoff_ms", round(CONNECT_S * 1000)),  # also the time limit for one attempt to connect
-    ("grpc.max_reconnect_backoff_ms", 500),  # reconnects within a second after a node's restart
-    ("grpc.enable_http_proxy", 0),
-    ("grpc.max_receive_message_length", -1),
-)
-
-
-def open_channel(target: str, tls: TlsIdentity | None, *more_options: tuple[str, Any]) -> grpc.Channel:
-    """Return a channel to ``address:port``, with mutual TLS if there is an identity."""
-    options = list(dict([*CHANNEL_OPTIONS, *more_options]).items())  # of two equal names, gRPC would take the first
-    if tls is None:
-        return grpc.insecure_channel(target, options=options)
-
-    credentials = grpc.ssl_channel_credentials(
-        root_certificates=tls.authority.read_bytes(),
-        private_key=tls.key.read_bytes(),
-        certificate_chain=tls.certificate.read_bytes(),
-    )
-    return grpc.secure_channel(target, credentials, options=[*options, ("grpc.ssl_target_name_override", NODE_NAME)])
-
-
-def connect_channel(target: str, tls: TlsIdentity | None, limit_s: float) -> grpc.Channel:
-    """Return a channel once its first attempt to connect has ended. Each attempt may take ``limit_s``."""
-    channel = open_channel(target, tls, ("grpc.min_reconnect_backoff_ms", round(limit_s * 1000)))
-    has_ended = threading.Event()
-
-    def note_state(state: grpc.ChannelConnectivity) -> None:
-        if state in (grpc.ChannelConnectivity.READY, grpc.ChannelConnectivity.TRANSIENT_FAILURE):
-            has_ended.set()
-
-    channel.subscribe(note_state, try_to_connect=True)
-    has_ended.wait(limit_s)
-    channel.unsubscribe(note_state)
-    return channel
-
-
-def range_end(prefix: bytes) -> bytes:
-    """Return the first key after all keys with ``prefix``. One zero byte means the end of the store."""
-    # Increment the last byte that can be incremented: b"ab" gives b"ac".
-    for index in range(len(prefix) - 1, -1, -1):
-        if prefix[index] < 0xFF:
-            return prefix[:index] + bytes([prefix[index] + 1])
-    return b"\0"
-
-
-def watch_requests(
-    creates: Iterable[Any], over: threading.Event, progress_s: float | None = None, *, at_once: bool = False
-) -> Iterator[Any]:
-    """Yield the client's half of a watch stream: a request for each of ``creates``, then requests for progress.
-
-    Progress is requested immediately with ``at_once``, and every ``progress_s`` (None: never). The generator keeps the
-    stream open until ``over`` is set.
-    """
-    progress = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest())
-    for create in creates:
-        yield rpc_pb2.WatchRequest(create_request=create)
-    if at_once:
-        yield progress
-    while not over.wait(progress_s):
-        yield progress
-
 
 _PAGE_KEYS = 10_000
 _REVOKED_AT_ONCE = 16
@@ -442,72 +368,3 @@ def _parse_event(event: Any) -> Event:
     deleted = event.type == kv_pb2.Event.DELETE
     value = None if deleted else event.kv.value.decode(errors="replace")
     return Event("delete" if deleted else "put", event.kv.key.decode(errors="replace"), value, event.kv.mod_revision)
-
-
-_WATCHES = 400
-_WRITES = 21
-_VALUE = "x" * 5000
-_SLOW_READS = 150
-_READ_PAUSE_S = 0.01
-
-
-def watch_slowly(api: EtcdApi, key: str) -> str | None:
-    """Open 400 watches, write and compact while nothing is received, then read slowly, then at full speed.
-
-    Return which events were lost without an error, or None. Raises LookupError if no watch was behind the compaction.
-    """
-    stream = api.watches(key, _WATCHES)
-    for _ in range(_WATCHES):
-        next(stream)  # created
-
-    written = [api.put(key, _VALUE) for _ in range(_WRITES)]
-    api.compact(written[-1])
-
-    responses = []
-    for _ in range(_SLOW_READS):
-        responses.append(next(stream))
-        time.sleep(_READ_PAUSE_S)
-
-    # A lost event shows only when a later one arrives, so keep writing.
-    with run_in_background(partial(_write_until, api, key), "writer"):
-        ended: set[int] = set()
-        while len(ended) < _WATCHES:  # each watch sends an event from after the compaction, or is cancelled
-            response = next(stream)
-            responses.append(response)
-            if response.compacted or response.events[-1].revision > written[-1]:
-                ended.add(response.watch)
-    return gap(responses, written)
-
-
-def _write_until(api: EtcdApi, key: str, stopped: threading.Event) -> None:
-    while not stopped.wait(0.2):
-        api.put(key, "after the compaction")
-
-
-def gap(read: Sequence[Watched], written: Sequence[int]) -> str | None:
-    """Describe which of the ``written`` revisions watches lost without an error. Raises LookupError if none was behind.
-
-    Only a watch that got a later revision has lost one.
-    """
-    seen: dict[int, list[int]] = collections.defaultdict(list)
-    for response in read:
-        seen[response.watch] += [event.revision for event in response.events]
-
-    gaps: dict[int, list[int]] = {}
-    for watch, received in seen.items():
-        if not received:
-            continue
-        skipped = [revision for revision in written if revision < received[-1] and revision not in received]
-        if skipped:
-            gaps[watch] = skipped
-
-    if not gaps and not any(response.compacted for response in read):
-        raise LookupError("no watch was behind the compaction")
-    if not gaps:
-        return None
-
-    watch, revisions = next(iter(gaps.items()))
-    return (
-        f"{len(gaps)} of {_WATCHES} watches lost events: watch {watch} did not give revision {revisions[0]}, gave a "
-        "later one, and got no error about the compaction"
-    )

@@ -22,7 +22,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.capabilities import Granted
-from raftmon.adapters.etcd.api import connect_channel, open_channel, range_end, watch_requests
+from raftmon.adapters.etcd.channels import connect_channel, open_channel, range_end, watch_requests
 from raftmon.adapters.etcd.endpoint import Endpoint, Metadata, make_metadata, needs_login
 from raftmon.adapters.etcd.outcomes import BROKEN, ETCD, UNREACHABLE
 from raftmon.adapters.outcomes import judge, raise_outcome

@@ -1,4 +1,4 @@
-"""How raftmon reaches one member of etcd: its address, its TLS, and the login.
+"""How raftmon reaches one member of etcd: its address, its TLS, the login, and the JSON gateway.
 
 Clients take these from ``EtcdAdapter.endpoint``, whether they use gRPC or the JSON gateway. This module does not import
 gRPC, so that the driver can ask members without gRPC's threads.
@@ -6,16 +6,20 @@ gRPC, so that the driver can ask members without gRPC's threads.
 
 from __future__ import annotations
 
+import http.client
 import json
 import threading
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar
 
+import orjson
+
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.etcd import http
+from raftmon.adapters.etcd.outcomes import ETCD, code_name
 from raftmon.adapters.etcd.settings import CLIENT_PORT
-from raftmon.adapters.tls_identity import TlsIdentity
+from raftmon.adapters.outcomes import raise_outcome
+from raftmon.adapters.tls_identity import TlsIdentity, open_http
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host
 
@@ -23,6 +27,8 @@ T = TypeVar("T")
 
 Metadata = tuple[tuple[str, str], ...]
 
+_GRPC_UNKNOWN = 2
+_LOGIN_ERRORS = ("user name is empty", "invalid auth token", "revision of auth store is old")
 # What a watch gets without a valid token, and any request whose certificate names no user.
 _DENIALS = ("permission denied", "user name not found", "user not found")
 
@@ -31,9 +37,14 @@ class LoginFailed(Definite):
     """A member refused a login, or did not answer it. The request that needed it had no effect."""
 
 
+def wants_user(message: str) -> bool:
+    """Whether etcd refused a request because its token was missing, forgotten, or older than the list of users."""
+    return any(words in message for words in _LOGIN_ERRORS)
+
+
 def needs_login(message: str) -> bool:
     """Whether etcd has refused a request, without any effect, in a way that a login can remedy."""
-    return http.wants_user(message) or any(words in message for words in _DENIALS)
+    return wants_user(message) or any(words in message for words in _DENIALS)
 
 
 def make_metadata(token: str) -> Metadata:
@@ -109,8 +120,24 @@ class Endpoint:
         return send(self.token)
 
     def post(self, method: str, body: Mapping[str, Any], timeout_s: float, token: str = "") -> dict[str, Any]:
-        """Call the JSON gateway once, with exactly this token. Raises Definite or Indefinite."""
-        return http.call(self.target, method, body, timeout_s, token, self.tls)
+        """POST to the gateway's ``/v3/method`` once, with exactly this token. Raises Definite or Indefinite."""
+        connection = open_http(self.target, timeout_s, self.tls)
+        try:
+            connection.request("POST", f"/v3/{method}", orjson.dumps(body), {"Authorization": token} if token else {})
+            response = connection.getresponse()
+            content: dict[str, Any] = orjson.loads(response.read())
+        except ConnectionRefusedError as error:
+            raise Definite(f"{self.target} refused the connection") from error
+        except (OSError, http.client.HTTPException, orjson.JSONDecodeError) as error:
+            raise Indefinite(f"incomplete response from {self.target}: {error}") from error
+        finally:
+            connection.close()
+
+        if response.status != http.HTTPStatus.OK:
+            message = str(content.get("message") or content.get("error") or response.status)
+            code = code_name(content.get("code", _GRPC_UNKNOWN))
+            raise_outcome(ETCD, code, message, read=False, cause=RuntimeError(message))
+        return content
 
     def call(self, method: str, body: Mapping[str, Any], timeout_s: float) -> dict[str, Any]:
         """Call the JSON gateway as the user. Raises Definite or Indefinite."""

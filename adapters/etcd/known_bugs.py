@@ -476,4 +476,27 @@ KNOWN_BUGS = (
         symptoms=["addition refused"],
         test="absent-member",
     ),
+    # When the replaced database is closed, it records the snapshot's index. If a power cut brings that file back, the
+    # member takes it for up to date, and never loads the snapshot.
+    _make_bug(
+        "https://github.com/etcd-io/etcd/issues/22498",
+        name="etcd-22498",
+        title="a member loses the data of a snapshot in a power cut soon after it",
+        since="3.5.0",
+        newest_affected="3.6.18",
+        symptoms=["lost write"],
+        after=[Precondition.UNDONE_SNAPSHOT],
+        signature=Signature((*_STORES, *CLIENT_CHECKERS, *_WATCH_CHECKERS, "wire")),
+        has_scenario=False,
+    ),
+    _make_bug(
+        "https://github.com/etcd-io/etcd/issues/22638",
+        name="etcd-22638",
+        title="a member keeps a silent connection, and is slow to catch up after a long cut",
+        since="3.5.0",
+        fixed_in=("3.5.37", "3.6.18", "3.7.5"),
+        fixed_source="https://github.com/etcd-io/etcd/pull/22639",
+        symptoms=["silent connection kept"],
+        test="long-cut",
+    ),
 )

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
 from etcd3.etcdrpc import rpc_pb2
 
-from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused, range_end
+from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused
+from raftmon.adapters.etcd.channels import range_end
 from raftmon.adapters.etcd.endpoint import Endpoint, make_metadata, needs_login
 from raftmon.adapters.etcd.plain_grpc import CallFailed, PlainChannel
+from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.waiting import until
 
 ASK_S = 3.0
@@ -45,9 +46,9 @@ class ObservedEvent(NamedTuple):
 
 
 class MemberWatch:
-    """One member's events by revision. ``skipped`` are ranges of revisions that were compacted meanwhile.
+    """One member's events. ``skipped`` are ranges of revisions that were compacted meanwhile.
 
-    It watches all keys with a prefix, or one ``key`` below it. ``changes`` are the whole events, and ``previous`` has
+    It watches all keys with a prefix, or one ``key`` below it. ``changes`` are the events, and ``previous`` has
     the mod revision of each one's previous pair. ``connections`` counts the streams on which the watch was created.
     ``wrong`` describes events that went back. ``is_before_start`` is whether one preceded its stream's start revision.
     """
@@ -72,7 +73,6 @@ class MemberWatch:
         self._only_deletes = only_deletes
         self.member = member
         self.name = name
-        self.events: defaultdict[int, list[str]] = defaultdict(list)
         self.skipped: list[range] = []
         self.wrong: list[str] = []
         self.is_before_start = False
@@ -88,6 +88,10 @@ class MemberWatch:
         """End the watch."""
         self._closed.set()
         self._channel.close()
+
+    def group_by_revision(self) -> dict[int, list[ObservedEvent]]:
+        """Return the events so far by revision."""
+        return group_pairs((change.revision, change) for change in list(self.changes))  # the thread still adds some
 
     def selects(self, change: ObservedEvent) -> bool:
         """Whether the watch should get this event of a key with its prefix."""
@@ -137,7 +141,6 @@ class MemberWatch:
                 )
             pair = event.kv
             key, value = pair.key.decode(errors="replace"), pair.value.decode(errors="replace")
-            self.events[revision].append(f"{'delete' if event.type else 'put'} {key}")
             change = ObservedEvent(
                 revision, bool(event.type), key, value, pair.create_revision, pair.version, pair.lease
             )
@@ -145,6 +148,22 @@ class MemberWatch:
             self.changes.append(change)
             following = max(following, revision + 1)
         self.next = following  # last, because other threads take the revisions below it for complete
+
+
+def find_disagreements(watches: Sequence[MemberWatch]) -> Iterator[tuple[int, dict[str, list[ObservedEvent]]]]:
+    """Yield in order each revision for which watches got unequal lists of events, with these lists by their names.
+
+    A watch is left out of the revisions that it has skipped because of a compaction.
+    """
+    received = {watch: watch.group_by_revision() for watch in watches}
+    for revision in sorted({revision for by_revision in received.values() for revision in by_revision}):
+        lists = {
+            watch.name: by_revision.get(revision, [])
+            for watch, by_revision in received.items()
+            if not any(revision in skipped for skipped in watch.skipped)
+        }
+        if len(set(map(tuple, lists.values()))) > 1:
+            yield revision, lists
 
 
 class EtcdObserver:
@@ -180,19 +199,14 @@ class EtcdObserver:
         return problems if difference is None else [*problems, difference]
 
     def _describe_first_difference(self) -> str | None:
-        """Describe the first revision for which the watches got different events, or return None."""
-        revisions: set[int] = set()
-        for watch in self._watches:
-            revisions.update(list(watch.events))  # a copy, because the watch's thread still adds events
-
-        for revision in sorted(revisions):
-            events_by_watch = {}
-            for watch in self._watches:
-                was_compacted = any(revision in skipped for skipped in watch.skipped)
-                if not was_compacted:
-                    events_by_watch[watch.name] = tuple(sorted(watch.events.get(revision, ())))
-
-            if len(set(events_by_watch.values())) > 1:
-                received = [f"{name} {', '.join(events) or 'nothing'}" for name, events in events_by_watch.items()]
-                return f"watches of revision {revision} differ: {'; '.join(received)}"
+        """Describe the first revision in which the watches saw other keys put or deleted, or return None."""
+        for revision, lists in find_disagreements(self._watches):
+            summaries = {name: _summarize(changes) for name, changes in lists.items()}
+            if len(set(summaries.values())) > 1:
+                received = "; ".join(f"{name} {summary}" for name, summary in summaries.items())
+                return f"watches of revision {revision} differ: {received}"
         return None
+
+
+def _summarize(changes: Sequence[ObservedEvent]) -> str:
+    return ", ".join(sorted(f"{'delete' if each.is_delete else 'put'} {each.key}" for each in changes)) or "nothing"

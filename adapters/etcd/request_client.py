@@ -9,10 +9,12 @@ from typing import Any
 
 from etcd3.etcdrpc import rpc_pb2
 
-from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused, open_channel, range_end, watch_slowly
+from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused
+from raftmon.adapters.etcd.channels import open_channel, range_end
 from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.plain_grpc import PlainChannel
 from raftmon.adapters.etcd.semantics import TO_THE_END
+from raftmon.adapters.etcd.slow_watches import watch_slowly
 from raftmon.search import NotDone
 
 _CONNECT_S = 1.0

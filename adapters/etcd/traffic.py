@@ -30,13 +30,14 @@ from raftmon.adapters.etcd.traffic_commands import (
 )
 from raftmon.adapters.etcd.traffic_shapes import has_etcd_header, identify_method, possible_reach
 from raftmon.adapters.outcomes import judge
-from raftmon.driver.analysis.captures.conversation import (
+from raftmon.driver.histories.byte_text import text
+from raftmon.driver.tools.captures.conversation import (
     ANY_EFFECT,
     ClientConversation,
     NotUnderstood,
     TappedConversation,
 )
-from raftmon.driver.analysis.captures.effects import (
+from raftmon.driver.tools.captures.effects import (
     CAS,
     FAIL,
     INFO,
@@ -48,9 +49,8 @@ from raftmon.driver.analysis.captures.effects import (
     Reach,
     TimedEffect,
 )
-from raftmon.driver.analysis.captures.http import HttpConversation, HttpExchange
-from raftmon.driver.analysis.captures.reader import CapturedTraffic
-from raftmon.driver.histories.byte_text import text
+from raftmon.driver.tools.captures.http import HttpConversation, HttpExchange
+from raftmon.driver.tools.captures.reader import CapturedTraffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.http2 import PREFACE, Http2Tap
 from raftmon.monitor.raft.codecs.protobuf import Malformed

@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.driver.analysis.captures.conversation import NotUnderstood
-from raftmon.driver.analysis.captures.effects import (
+from raftmon.driver.histories.byte_text import text
+from raftmon.driver.tools.captures.conversation import NotUnderstood
+from raftmon.driver.tools.captures.effects import (
     AFTER_ALL_KEYS,
     CAS,
     DELETE,
@@ -23,7 +24,6 @@ from raftmon.driver.analysis.captures.effects import (
     key_of,
     keys_under,
 )
-from raftmon.driver.histories.byte_text import text
 from raftmon.monitor.raft.codecs.protobuf_message import message
 
 Message = dict[int, list[Any]]

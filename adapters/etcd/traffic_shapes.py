@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from raftmon.adapters.etcd.traffic_commands import KV, Message, key_field, last_field, range_of
-from raftmon.driver.analysis.captures.effects import Reach, keys_under
+from raftmon.driver.tools.captures.effects import Reach, keys_under
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.codecs.protobuf_message import message
 

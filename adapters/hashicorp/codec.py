@@ -456,5 +456,6 @@ CODEC = Codec(
         asks_voters=True,
         stores_before=("MsgVote", "MsgPreVote", "MsgApp"),
         restores_by_snapshot=True,
+        shows_snapshots=True,
     ),
 )

@@ -15,4 +15,14 @@ KNOWN_BUGS = (
         signature=Signature(RAFT_CHECKERS, ("old_term", "terms_monotonic", "log_kept")),
         has_scenario=False,
     ),
+    # A follower with entries beyond a snapshot checks the next append against its log alone, and refuses it. In issue
+    # 697, its entry at the snapshot's index has another term. With few trailing logs, that entry may also be compacted.
+    KnownBug(
+        "https://github.com/hashicorp/raft/issues/697",
+        name="hashicorp-snapshot-loop",
+        title="a follower with entries beyond a snapshot is sent that snapshot endlessly",
+        newest_affected="1.8.0",
+        symptoms=["snapshot loop"],
+        has_scenario=False,
+    ),
 )

@@ -3,7 +3,7 @@
 KRaft is a Raft that pulls. With index = offset + 1, so that a log's end offset is the index of its last entry:
 
 - Vote is MsgVote, or MsgPreVote; BeginQuorumEpoch is the new leader's first MsgHeartbeat; EndQuorumEpoch, by which a
-  leader resigns and names who may stand, is MsgTimeoutNow.
+  leader resigns and names who may campaign, is MsgTimeoutNow.
 - What a Fetch brings is MsgApp, or MsgHeartbeat where it brings nothing; the entry before is what was asked for.
 - The next Fetch is MsgAppResp: who asks for offset 7, in an epoch in which the leader found the logs to agree up to
   there, has 0 to 6.

@@ -25,10 +25,10 @@ from raftmon.adapters.kafka.codec_layouts import (
     begins_request,
     records_in,
 )
-from raftmon.driver.analysis.captures.conversation import CLIENT, SizedConversation
-from raftmon.driver.analysis.captures.logs import TOPIC_ID, ObservedLogs, Record
-from raftmon.driver.analysis.captures.reader import CapturedTraffic
 from raftmon.driver.histories.byte_text import text
+from raftmon.driver.tools.captures.conversation import CLIENT, SizedConversation
+from raftmon.driver.tools.captures.logs import TOPIC_ID, ObservedLogs, Record
+from raftmon.driver.tools.captures.reader import CapturedTraffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 

@@ -142,7 +142,7 @@ class Liar:
 class MemoryAdapter:
     """An in-memory register that can simulate anomalies (lies).
 
-    Options: ``lie`` (names from ``LIES``, separated by commas or as a list), ``lie_probability`` (for each opportunity
+    Options: ``lie`` (names of lies, separated by commas or as a list), ``lie_probability`` (for each opportunity
     to lie; default 0.05), ``latency_ms`` (mean time of an operation; default 1, 0 for none), ``lie_seed``, ``lies_log``
     (path of the log of lies; default ``lies.jsonl`` in the run's folder).
     """

@@ -11,7 +11,7 @@ SYSTEMS = {
         "nats",
         raft_is_read=True,
         searched=SearchedSystem(
-            "raftmon.adapters.nats.network:NatsNetwork", "raftmon.driver.search.messages.generator:drawn_writes"
+            "raftmon.adapters.nats.network:NatsNetwork", "raftmon.driver.tools.search.messages.generator:drawn_writes"
         ),
         promised=Documented(
             "Writes are linearizable, reads may miss the last ones. Data is synced every two minutes: if several "

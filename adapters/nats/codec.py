@@ -530,6 +530,6 @@ CODEC = Codec(
         acks_indexed=True,
         sends_connected=("route",),
         change_types=frozenset({3, 4}),
-        not_asked="answers may carry an older term, catch-up repeats old appends: rules about them are not checked",
+        not_asked="answers may carry an older term, catch-up repeats old appends: their properties are not checked",
     ),
 )

@@ -1,4 +1,4 @@
-"""Gives each log of a stream or a consumer its own name, because Raft's rules only hold within one log.
+"""Gives each log of a stream or a consumer its own name, because Raft's properties only hold within one log.
 
 Before 2.14, a group that is scaled to one replica deletes its log. If it is scaled up again, it begins an empty log
 under the same name (jetstream_cluster.go, processClusterUpdateStream). A power cut can empty a log as well, and that

@@ -21,16 +21,16 @@ from raftmon.adapters.nats.traffic_commands import (
     parse_headers,
     read_effects,
 )
-from raftmon.driver.analysis.captures.conversation import (
+from raftmon.driver.tools.captures.conversation import (
     CLIENT,
     ClientConversation,
     Incomplete,
 )
-from raftmon.driver.analysis.captures.data_sets import UNCERTAIN
-from raftmon.driver.analysis.captures.effects import (
+from raftmon.driver.tools.captures.data_sets import UNCERTAIN
+from raftmon.driver.tools.captures.effects import (
     OK,
 )
-from raftmon.driver.analysis.captures.reader import CapturedTraffic
+from raftmon.driver.tools.captures.reader import CapturedTraffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 

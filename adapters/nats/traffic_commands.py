@@ -12,7 +12,8 @@ import orjson
 
 from raftmon.adapters.nats.client import OUTCOMES
 from raftmon.adapters.outcomes import judge
-from raftmon.driver.analysis.captures.effects import (
+from raftmon.driver.histories.byte_text import text
+from raftmon.driver.tools.captures.effects import (
     ALL_KEYS,
     DELETE,
     FAIL,
@@ -29,7 +30,6 @@ from raftmon.driver.analysis.captures.effects import (
     key_of,
     keys_under,
 )
-from raftmon.driver.histories.byte_text import text
 
 _PUT = "put"
 _DIRECT_GET = "DIRECT.GET"

@@ -361,5 +361,7 @@ CODEC = Codec(
     forge=forge,
     forges=frozenset((*FORGED, "MsgVoteResp")),
     without_pre_vote="no pre-vote before Open vSwitch 3.2",
-    variant=Variant(acks_match=True, heartbeats_commit=True, change_types=frozenset({1}), asks_voters=True),
+    variant=Variant(
+        acks_match=True, heartbeats_commit=True, change_types=frozenset({1}), asks_voters=True, shows_snapshots=True
+    ),
 )

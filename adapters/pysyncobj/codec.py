@@ -295,6 +295,6 @@ CODEC = Codec(
         acks_indexed=True,
         sends_connected=("peer",),
         change_types=frozenset({2}),
-        not_asked="answers to appends carry no term: rules about acknowledgements are not checked",
+        not_asked="answers to appends carry no term: properties of acknowledgements are not checked",
     ),
 )

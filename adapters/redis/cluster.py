@@ -131,7 +131,7 @@ def _list_servers(address: str, port: int, timeout_s: float) -> list[ClusterServ
 class RedisClusterAdapter(RedisServers):
     """Masters with hash slots, and replicas that replace them (``mode=cluster``).
 
-    Options: those of ``RedisAdapter`` except ``sentinel``, and ``leads`` (the key whose master counts as the leader;
+    Options: those of ``redis`` except ``sentinel``, and ``leads`` (the key whose master counts as the leader;
     default k0). ``down_ms`` is the setting ``cluster-node-timeout``.
     """
 

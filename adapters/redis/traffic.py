@@ -15,9 +15,9 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from raftmon.adapters.redis.traffic_commands import LOST, NAMES, ROWS, reach_of, was_refused
-from raftmon.driver.analysis.captures.conversation import ANY_EFFECT, CLIENT, ClientConversation, Incomplete
-from raftmon.driver.analysis.captures.data_sets import UNCERTAIN
-from raftmon.driver.analysis.captures.effects import (
+from raftmon.driver.tools.captures.conversation import ANY_EFFECT, CLIENT, ClientConversation, Incomplete
+from raftmon.driver.tools.captures.data_sets import UNCERTAIN
+from raftmon.driver.tools.captures.effects import (
     ALL_KEYS,
     FAIL,
     INFO,
@@ -26,7 +26,7 @@ from raftmon.driver.analysis.captures.effects import (
     Impact,
     TimedEffect,
 )
-from raftmon.driver.analysis.captures.reader import CapturedTraffic
+from raftmon.driver.tools.captures.reader import CapturedTraffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 

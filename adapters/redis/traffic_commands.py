@@ -12,8 +12,9 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from raftmon.driver.analysis.captures.conversation import NotUnderstood
-from raftmon.driver.analysis.captures.effects import (
+from raftmon.driver.histories.byte_text import text
+from raftmon.driver.tools.captures.conversation import NotUnderstood
+from raftmon.driver.tools.captures.effects import (
     ALL_KEYS,
     CAS,
     DELETE,
@@ -30,7 +31,6 @@ from raftmon.driver.analysis.captures.effects import (
     key_of,
     keys_under,
 )
-from raftmon.driver.histories.byte_text import text
 
 LOST: Any = object()
 """The response of a request that has none in the capture."""

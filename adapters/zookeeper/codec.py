@@ -428,7 +428,7 @@ QUORUM = Codec(
     },
     ordered=frozenset({"peer"}),
     deviations=("Zab: the epoch is the term, accepting an epoch is the vote, a zxid the index",),
-    variant=Variant(is_raft=False, not_asked="Zab is another protocol: of the rules of Raft only sent_all is asked"),
+    variant=Variant(is_raft=False, not_asked="Zab is another protocol: of Raft's properties only sent_all is checked"),
 )
 
 

@@ -12,8 +12,9 @@ import struct
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from raftmon.driver.analysis.captures.conversation import CLIENT, NotUnderstood, SizedConversation
-from raftmon.driver.analysis.captures.effects import (
+from raftmon.driver.histories.byte_text import text
+from raftmon.driver.tools.captures.conversation import CLIENT, NotUnderstood, SizedConversation
+from raftmon.driver.tools.captures.effects import (
     CAS,
     DELETE,
     EXISTS,
@@ -28,8 +29,7 @@ from raftmon.driver.analysis.captures.effects import (
     ObservedEffect,
     key_of,
 )
-from raftmon.driver.analysis.captures.reader import CapturedTraffic
-from raftmon.driver.histories.byte_text import text
+from raftmon.driver.tools.captures.reader import CapturedTraffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 

@@ -89,11 +89,11 @@ def _compose(text: str, remedy: str, extent: str) -> str:
 class Result:
     """A checker's verdict. ``sentence`` is a complete description, and ``details`` are plain JSON values.
 
-    ``valid`` may also be given as True, False or its text. Raises TypeError for anything else. ``advice`` says what may
-    resolve an unknown verdict.
+    ``valid`` may also be given as True, False or its text. Raises TypeError for anything else.
 
-    ``sentence`` is composed of the verdict (if ``names_verdict``), ``text`` (what was found), ``remedy`` (what to do)
-    and ``extent`` (how much was checked). To use or change a part of it, use these fields.
+    - ``advice``: what may resolve an unknown verdict
+    - ``names_verdict``, ``text``, ``remedy``, ``extent``: the parts of ``sentence``: whether it begins with the
+      verdict, what was found, what to do, and how much was checked. To use or change a part of it, use these fields
     """
 
     valid: Valid

@@ -21,6 +21,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import orjson
 
 from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
@@ -35,6 +36,7 @@ from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.list_entries import checker_lines, print_entries
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
+from raftmon.driver.histories.exact_json import encode_json
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.field_overrides import BESIDE
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
@@ -52,7 +54,7 @@ from raftmon.setup.util.user_text import read_user_text
 
 _SHOWN_PROBLEMS = 20
 
-_EXCUSING_OPTIONS = ("--skew-ms", "--level", "--initial")
+_EXEMPTING_OPTIONS = ("--skew-ms", "--level", "--initial")
 _CHOOSING_OPTIONS = "--checker or --model"
 _DEFAULT_LEVELS = (None, "linearizable", "strict-serializable")
 
@@ -235,14 +237,14 @@ def _read_history(path: Path, arguments: argparse.Namespace) -> History:
     if arguments.initial is not None:
         history.meta.initial = arguments.initial
         history.meta.initial_known = True
-        with contextlib.suppress(orjson.JSONDecodeError):  # what is not JSON is taken as a string
-            history.meta.initial = orjson.loads(arguments.initial)
+        with contextlib.suppress(msgspec.DecodeError, ValueError, RecursionError):  # what is not JSON is a string
+            history.meta.initial = msgspec.json.decode(arguments.initial)
     return history
 
 
 def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: str) -> int:
     """Check the clients' operations in packet captures, print the verdict, and return the exit status."""
-    from raftmon.driver.analysis.captures.verdict import check_captures
+    from raftmon.driver.tools.captures.verdict import check_captures
 
     if arguments.read is not None:
         raise InputError(f"--read names the fields of a history, and {name} is a capture: leave it out")
@@ -408,8 +410,7 @@ def _check_each(paths: Iterable[Path], folder: Path, arguments: argparse.Namespa
 
 
 def _format_json(value: Any) -> str:
-    options = orjson.OPT_INDENT_2 | orjson.OPT_NON_STR_KEYS | orjson.OPT_SERIALIZE_NUMPY
-    return orjson.dumps(value, default=repr, option=options).decode()
+    return encode_json(value, repr, orjson.OPT_INDENT_2 | orjson.OPT_SERIALIZE_NUMPY).decode()
 
 
 def _print_history_summary(name: str, recording: Recording) -> None:
@@ -504,10 +505,10 @@ def _find_ignored_on_capture(arguments: argparse.Namespace) -> dict[str, str]:
 def _report_ignored(ignored: dict[str, str], verdict: Valid) -> None:
     """Warn about each ignored option, because scripts pass one set of options to many kinds of files.
 
-    Raises InputError if the verdict would mislead: an *invalid* that the option was meant to excuse, or any verdict of
+    Raises InputError if the verdict would mislead: an *invalid* that the option was meant to prevent, or any verdict of
     another checker than the chosen one.
     """
     for option, reason in ignored.items():
-        if option == _CHOOSING_OPTIONS or (verdict is Valid.NO and option in _EXCUSING_OPTIONS):
+        if option == _CHOOSING_OPTIONS or (verdict is Valid.NO and option in _EXEMPTING_OPTIONS):
             raise InputError(f"{option} could change the verdict, but {reason}: leave it out")
         notify_once(f"{option} has no effect: {reason}")

@@ -91,7 +91,7 @@ def main(arguments: argparse.Namespace) -> int:
         print_entries(f"{vocabulary_help()}\n{triggers_help()}".splitlines())
         return 0
 
-    path = arguments.socket or live_socket(find_run(arguments.run, arguments.store))
+    path = arguments.socket or live_socket(find_run(arguments.run, arguments.store, may_guess=False))
     author = arguments.author or str(os.getuid())
     with contextlib.suppress(KeyError, OSError):  # a user id without a name
         author = arguments.author or getpass.getuser()

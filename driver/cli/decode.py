@@ -42,9 +42,9 @@ def default_target(capture: Path) -> Path:
 
 
 def _print_rule_results(result: dict[str, Any]) -> None:
-    """Print which rules of Raft the decoded messages broke, and which rules could not be checked."""
+    """Print which properties of Raft the decoded messages broke, and which could not be checked."""
     conformance = result["conformance"]
-    for title, rules in (("invariants", result["invariants"]), ("per-node rules", conformance["rules"])):
+    for title, rules in (("invariants", result["invariants"]), ("per-node properties", conformance["rules"])):
         broken = [f"{name} broken {rule['broken']} times" for name, rule in rules.items() if rule["broken"]]
         print(f"{title}: {', '.join(broken) or 'none broken'}")
 
@@ -58,7 +58,7 @@ def _print_rule_results(result: dict[str, Any]) -> None:
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Decode a capture into a database, and print a summary. Return 1 if a rule of Raft was broken, 2 if it may be."""
+    """Decode a capture into a database, and print a summary. Return 1 if a property was broken, 2 if it may be."""
     if arguments.output is None and is_stream(arguments.file):
         raise InputError(f"give -o FILE: where to write the record of {name_of_input(arguments.file)}")
     target = arguments.output or default_target(arguments.file)

@@ -18,7 +18,7 @@ from raftmon.monitor.attach.chains import find_stale
 from raftmon.setup.errors import EXIT_INTERNAL, NEEDS_LINUX, RaftmonError
 from raftmon.setup.preflight import ProbeReport, examine, examine_store, fit
 from raftmon.setup.speedups import loader
-from raftmon.setup.speedups.compiler import find_obstacle
+from raftmon.setup.speedups.compiler import find_blocker
 from raftmon.setup.util.syscalls import is_linux
 
 _MARKS = {"ok": "ok", "warning": "WARN", "failed": "FAIL", "skipped": "-"}
@@ -61,7 +61,7 @@ def _check_compiled_modules() -> ProbeReport:
     uncompiled = loader.missing()
     if not uncompiled:
         return ProbeReport(name, "ok", "decoding, reading histories and searching are compiled")
-    if why := find_obstacle():
+    if why := find_blocker():
         return ProbeReport(
             name,
             "warning",

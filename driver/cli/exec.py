@@ -38,7 +38,7 @@ def main(arguments: argparse.Namespace) -> int:
     if not argv:
         raise InputError(f"raftmon exec {arguments.host} needs a command, such as ip addr")
 
-    folder = find_run(arguments.run, arguments.store)
+    folder = find_run(arguments.run, arguments.store, may_guess=False)
     command = command_on_host(folder, arguments.host, argv)
     note_program(folder)
     server = Recording(folder).settings.server

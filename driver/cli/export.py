@@ -22,7 +22,7 @@ from raftmon.driver.cli.message_source import add_message_source, open_recording
 from raftmon.driver.storage.output_kinds import refuse_existing
 from raftmon.driver.storage.private_data import is_private
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import find_run
+from raftmon.driver.storage.run_folder import RunFolder, find_run
 from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.driver.wrapping import print_wrapped
 from raftmon.setup.errors import InputError
@@ -72,19 +72,23 @@ def main(arguments: argparse.Namespace) -> int:
         tshark = format_command("tshark", "-X", f"lua_script:{arguments.lua}")
         advice = f"put it into Wireshark's plugin folder, or run `{tshark}`"
         print(f"{arguments.lua}: {advice}")
+    folder = find_run(arguments.source, arguments.store) if set(requested) - {"lua", "pcapng"} else None
+    if folder is not None:
+        arguments.source = str(folder.path)  # so that --pcapng does not choose a run again
     with creating_private_files(arguments.private_data):
         if arguments.pcapng is not None:
             _export_pcapng(arguments)
-        if set(requested) - {"lua", "pcapng"}:
-            _export_run(arguments)
+        if folder is not None:
+            _export_run(folder, arguments)
     return 0
 
 
-def _export_run(arguments: argparse.Namespace) -> None:
+def _export_run(folder: RunFolder, arguments: argparse.Namespace) -> None:
     """Write a run in each requested format (trace, spans, tables, zip), and print a line per file."""
-    folder = find_run(arguments.source, arguments.store)
     with open_shared(folder, private_data=arguments.private_data) as shared:
-        _export_rows(RunRows(Recording(shared.folder)), arguments)
+        # The path of a private run may name its user and project.
+        run_path = folder.path if shared.folder.path == folder.path else Path(*folder.path.parts[-2:])
+        _export_rows(RunRows(Recording(shared.folder)), run_path, arguments)
         lost_history = folder.history.exists() and not shared.folder.history.exists()
     if arguments.zip is not None:
         count, size = pack(folder, arguments.zip, private_data=arguments.private_data)
@@ -94,17 +98,17 @@ def _export_run(arguments: argparse.Namespace) -> None:
         print_wrapped(f"{shared.omission}; {_ADVICE}")
 
 
-def _export_rows(rows: RunRows, arguments: argparse.Namespace) -> None:
+def _export_rows(rows: RunRows, run_path: Path, arguments: argparse.Namespace) -> None:
     if arguments.perfetto is not None:
         events, left_out = write_perfetto(rows, arguments.perfetto, arguments.most_messages)
         more = f"; {left_out:,} messages left out (--most-messages)" if left_out else ""
         print(f"{events:,} events, written to {arguments.perfetto}: open it in ui.perfetto.dev{more}")
 
     if arguments.otlp is not None:
-        count = write_spans(otlp(rows), arguments.otlp)
+        count = write_spans(otlp(rows, run_path), arguments.otlp)
         print(f"{count:,} spans, written to {arguments.otlp}")
     if arguments.jaeger is not None:
-        count = write_spans(jaeger(rows), arguments.jaeger)
+        count = write_spans(jaeger(rows, run_path), arguments.jaeger)
         print(f"{count:,} spans, written to {arguments.jaeger}: upload it in Jaeger's UI (Search, Upload)")
 
     for form, target in (("csv", arguments.csv), ("parquet", arguments.parquet)):

@@ -19,6 +19,7 @@ SCRIPT_NAMES = (
     "multi-client",
     "restart",
     "partition",
+    "pairs",
     "features",
     "raft",
     "requests",

@@ -13,7 +13,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.quantities import duration_s, enumerated, parts_of
 from raftmon.driver.run.plan import RunPlan
-from raftmon.driver.trials.matrix import Matrix
 from raftmon.driver.workloads.registry import WORKLOADS, workload_kind
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.rule import named_roles
@@ -53,29 +52,10 @@ def describe_ignored_options(arguments: argparse.Namespace, plan: RunPlan) -> li
         value = getattr(arguments, option.removeprefix("--").replace("-", "_"), None)
         if count > 1 and not isinstance(value, list | bool):
             warnings.setdefault(option, f"{option} was given {count} times, and only the last one counts")
-    return [*warnings.values(), *_describe_conflicts(plan)]
+    return [*warnings.values(), *describe_conflicts(plan)]
 
 
-def describe_ignored_in_matrix(matrix: Matrix, shared: argparse.Namespace, plans: Sequence[RunPlan]) -> list[str]:
-    """Return a warning for each option after ``--`` that affects no run, or makes different runs equal."""
-    first, *others = (describe_ignored_options(shared, plan) for plan in plans)
-    warnings = [warning for warning in first if all(warning in other for other in others)]
-    warnings += [warning for plan in plans for warning in _describe_conflicts(plan)]
-
-    is_varied = {
-        "--system": len(matrix.systems) > 1,
-        "--server": any("@" in system for system in matrix.systems),
-        "--workload": len(matrix.workloads) > 1,
-        "--topology": len(matrix.topologies) > 1,
-        "--nodes": len(matrix.nodes) > 1,
-        "--seed": matrix.repeat > 1,
-    }
-    for option in filter(is_varied.get, shared.given_options):
-        warnings.append(f"{option} after -- applies to all runs, whatever their labels say: leave it out")
-    return list(dict.fromkeys(warnings))
-
-
-def _describe_conflicts(plan: RunPlan) -> Iterator[str]:
+def describe_conflicts(plan: RunPlan) -> Iterator[str]:
     """Yield a warning for each pair of values of which one defeats the other."""
     round_trip_s = plan.topology.round_trip_s
     latency = f"a round trip takes up to {round_trip_s:.3g} s"

@@ -203,7 +203,7 @@ def _decode(
     notes = CaptureNotes()
 
     def open_decoded(database: Path) -> Recording:
-        return Recording(owner.folder, database=database, capture=capture, names=owner.names)
+        return Recording(owner.folder, database=database, capture=capture, names=owner.names, codecs=arguments.codec)
 
     stops = None if is_enough is None else lambda draft: is_enough(open_decoded(draft))
     with tempfile.TemporaryDirectory(prefix="raftmon-") as folder:

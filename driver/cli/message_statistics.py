@@ -29,7 +29,7 @@ _KAFKA_INVARIANTS = ("named_leader", "in_sync_leader", "in_sync_complete", "no_c
 
 
 def print_statistics(stats: dict[str, Any], *, verbose: bool = False) -> None:
-    """Print round trips, lag, losses and a line each about elections and Raft's rules. ``verbose`` adds all details."""
+    """Print round trips, lag, losses and a line each about elections and Raft's properties. ``verbose`` adds more."""
     rate = f", {stats['per_second']:,.0f}/s" if stats["per_second"] else ""
     selection = "" if stats["selected_from"] is None else f", selected from {stats['selected_from']:,}"
     print(f"{counted(stats['messages'], 'message')} in {stats['seconds']:.3f} s{rate}{selection}")
@@ -63,7 +63,7 @@ def print_statistics(stats: dict[str, Any], *, verbose: bool = False) -> None:
         _print_node_states(stats["nodes"])
         _print_rules(stats)
     else:
-        print("\n-v adds each link's traffic, each election, the nodes' states and each rule.")
+        print("\n-v adds each link's traffic, each election, the nodes' states and each property.")
 
 
 def _print_other_traffic(stats: dict[str, Any]) -> None:
@@ -165,10 +165,10 @@ def _summarize_elections(elections: list[dict[str, Any]]) -> str:
 
 
 def _select_rules(stats: dict[str, Any]) -> dict[str, dict[str, Any]]:
-    """Return the results of the invariants and rules that apply to the recorded system."""
+    """Return the results of the properties that apply to the recorded system."""
     rules = {}
     for name, rule in {**stats["invariants"], **stats["conformance"].get("rules", {})}.items():
-        # ``at_stake`` counts the occasions to violate a rule. Older recordings lack it.
+        # ``at_stake`` counts the occasions to violate a property. Older recordings lack it.
         applies = rule["at_stake"] is not None if "at_stake" in rule else True
         if name in _KAFKA_INVARIANTS and "kafka" not in stats["systems"]:
             applies = False
@@ -178,7 +178,7 @@ def _select_rules(stats: dict[str, Any]) -> dict[str, dict[str, Any]]:
 
 
 def _list_unchecked(stats: dict[str, Any]) -> set[str]:
-    """Return the rules that were skipped for all or part of the recording."""
+    """Return the properties that were skipped for all or part of the recording."""
     conformance = stats["conformance"]
     skipped_for_gaps = (conformance.get("not_asked") or {}).get("rules", ())
     unchecked = {*skipped_for_gaps, *list_doubted(stats), *conformance.get("excused", {})}
@@ -206,9 +206,9 @@ def _summarize_rules(stats: dict[str, Any]) -> str:
     violations = len(stats["violations"])
     clauses = [counted(violations, "violation").upper() if violations else "no violation"]
     if unexercised := _list_unexercised(stats):
-        clauses.append(f"{len(unexercised)} of {len(rules)} rules were not exercised")
+        clauses.append(f"{len(unexercised)} of {len(rules)} properties were not exercised")
     if unchecked := _list_unchecked(stats):
-        clauses.append(f"{len(unchecked)} of {len(rules)} rules could not be fully checked")
+        clauses.append(f"{len(unchecked)} of {len(rules)} properties could not be fully checked")
     return "; ".join([*clauses, *describe_left_out(stats)])
 
 
@@ -276,7 +276,7 @@ def _print_node_states(states_by_node: dict[str, list[dict[str, Any]]]) -> None:
 
 
 def _print_rules(stats: dict[str, Any]) -> None:
-    """Print each rule's result and what its check cannot see, and then why rules were skipped."""
+    """Print each property's result and what its check cannot see, and then why some were skipped."""
     unexercised = _list_unexercised(stats)
     unchecked = _list_unchecked(stats)
     rows = []
@@ -293,15 +293,15 @@ def _print_rules(stats: dict[str, Any]) -> None:
     if not rows:
         return
 
-    print(f"\nRaft's invariants and rules ({locate('docs/reference/raft.md')})")
-    print_columns([["rule", "result", "limits of the check"], *rows], "<<<", margin=2)
+    print(f"\nRaft's invariants and per-node properties ({locate('docs/reference/raft.md')})")
+    print_columns([["property", "result", "limits of the check"], *rows], "<<<", margin=2)
     print()
     if unexercised:
         print(f"not exercised, because no node had an occasion to violate them: {', '.join(unexercised)}")
     conformance = stats["conformance"]
     if conformance.get("complete") is False:
         why = (conformance.get("not_asked") or {}).get("why", "bytes of the record are missing")
-        print(f"{why}: from then on, rules that need every message were skipped")
+        print(f"{why}: from then on, properties that need every message were skipped")
     for clause in describe_doubts(stats):
         print(clause)
     for name, reason in conformance.get("excused", {}).items():

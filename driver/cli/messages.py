@@ -52,6 +52,7 @@ from raftmon.driver.cli.pager import paged
 from raftmon.driver.cli.standard_input import is_stream
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.wrapping import print_wrapped, terminal_columns
+from raftmon.monitor.raft.database.contents import find_time_span_ns
 from raftmon.monitor.raft.database.where import FIELDS, parse_where
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
@@ -186,7 +187,9 @@ def parser(options: CommandParser) -> None:
         int,
     )
     options.add("--follow", "keep printing new messages of a live run")
-    options.add("--stats", "count the selected messages; their round trips, lag, losses and elections; Raft's rules")
+    options.add(
+        "--stats", "count the selected messages; their round trips, lag, losses and elections; Raft's properties"
+    )
     options.add_format(
         tuple(_PRINTERS), "mermaid is a sequence diagram, and transcript a text for diff, from second 0 or --since on"
     )
@@ -291,6 +294,11 @@ def _print_logs(recording: Recording, arguments: argparse.Namespace) -> None:
         print(format_grid(grid, terminal_columns() or _PIPED_WIDTH))
     else:
         _print_note("no message shows a log by then: give a later time")
+
+    if (span_ns := find_time_span_ns(recording.messages)) is not None:
+        last_s = round((span_ns[1] - recording.zero_ns) / 1e9, 6)
+        if last_s < arguments.logs_at < math.inf:
+            _print_note(f"the messages end at {last_s:.3f} s, so the logs may have changed by {arguments.logs_at:g} s")
 
 
 def _print_statistics(recording: Recording, arguments: argparse.Namespace) -> None:

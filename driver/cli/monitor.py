@@ -15,7 +15,7 @@ import sys
 from pathlib import Path
 
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.run.attach import AttachConfig, AttachOutcome, ClientWatchConfig, attach, watch_clients
+from raftmon.driver.run.attach import AttachConfig, AttachOutcome, attach, open_client_capture
 from raftmon.monitor.attach.chains import (
     parse_hosts,
 )
@@ -120,11 +120,9 @@ def _watch_clients(arguments: argparse.Namespace) -> int:
     if arguments.tls_keys is not None and arguments.tls_keys.is_file():  # a client may create it later
         read_user_text(arguments.tls_keys)  # in another encoding, its keys would only seem to be missing
 
-    config = ClientWatchConfig(
-        ports=arguments.client_ports,
-        interface=arguments.interface,
-        record=arguments.record,
-        closed=arguments.closed,
-        tls_keys=arguments.tls_keys,
-    )
-    return watch_clients(config)
+    from raftmon.driver.tools.captures.live import ClientWatch
+
+    ports = list(dict.fromkeys(arguments.client_ports))
+    with open_client_capture(arguments.record) as capture:
+        watch = ClientWatch(ports, arguments.interface, capture, closed=arguments.closed, tls_keys=arguments.tls_keys)
+        return watch.run()

@@ -57,7 +57,7 @@ def main(arguments: argparse.Namespace) -> int:
         config = replace(config, faults="none")
         drive = drive_by_shell
     if config.programs:
-        from raftmon.driver.run.external_client import OwnProgram
+        from raftmon.driver.tools.captures.external_client import OwnProgram
 
         drive = OwnProgram(config)
 

@@ -6,11 +6,9 @@ import argparse
 import os
 import secrets
 import sys
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from raftmon.adapters.hooks import hooks
 from raftmon.adapters.options import system_option
 from raftmon.adapters.registry import (
     default_workload,
@@ -20,14 +18,11 @@ from raftmon.adapters.registry import (
     with_server,
 )
 from raftmon.driver.cli.arguments import CommandParser
-from raftmon.driver.cli.ignored_options import describe_ignored_in_matrix
 from raftmon.driver.quantities import duration_s, latency_ms, loss_percent, read_max_outage
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import join_faults
-from raftmon.driver.run.plan import RunPlan, make_plan, provide
 from raftmon.driver.run.topologies.registry import honour_latency
 from raftmon.driver.storage.config import DEFAULT_FAULTS
-from raftmon.driver.trials.matrix import Cell, Matrix
 from raftmon.driver.workloads.registry import workload_names
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import servers_of
@@ -234,32 +229,8 @@ def draw_seed(arguments: argparse.Namespace) -> None:
         sys.orig_argv.extend(["--seed", arguments.seed])
 
 
-def check_matrix(matrix: Matrix) -> list[str]:
-    """Return warnings about options that have no effect. Raises InputError if a cell of the matrix cannot be run."""
-    plans = check_cells(matrix.change(repeat=1).cells())
-    return describe_ignored_in_matrix(matrix, make_run_parser().parse_args(list(matrix.options)), plans)
-
-
 def make_run_parser() -> CommandParser:
     """Return a parser for the options that another command passes on to its runs."""
     options = CommandParser("run", summary="", example="")
     add_run_command_line(options)
     return options
-
-
-def check_cells(cells: Iterable[Cell]) -> list[RunPlan]:
-    """Return the plan of each cell. Raises InputError that names the first cell that cannot be run.
-
-    A cell holds a command line, because the user's words after ``--`` are part of it and a child process executes it.
-    """
-    options = make_run_parser()
-    plans = []
-    for cell in cells:
-        try:
-            config = config_of(options.parse_args(list(cell.options)))
-            plans.append(make_plan(config))
-            provide(plans[-1])
-            hooks(plans[-1].cluster_spec.make_adapter()).check_settings(plans[-1].topology)
-        except InputError as error:
-            raise InputError(f"{cell.key}: {error}") from error
-    return plans

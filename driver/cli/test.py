@@ -28,7 +28,7 @@ from raftmon.driver.cli.disk_full import StoreRoom
 from raftmon.driver.quantities import check_count, duration_s, read_max_outage
 from raftmon.driver.run.interruption import EXIT_INTERRUPTED
 from raftmon.driver.storage.run_folder import check_store
-from raftmon.driver.testing.launch import (
+from raftmon.driver.testing.command.launch import (
     JOBS_PER_CPU,
     MAX_DEFAULT_JOBS,
     SCRIPTS,
@@ -38,8 +38,6 @@ from raftmon.driver.testing.launch import (
     list_tests,
     run_scripts,
 )
-from raftmon.monitor.raft.codec_contract import entry_effects, said_of_entries, said_of_rules, test_codec
-from raftmon.monitor.raft.codecs.table import BUILT_IN, codec_from
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, InputError, RaftmonError
 
 _OPTIONS_OF_SCRIPTS = (
@@ -69,7 +67,7 @@ def parser(options: CommandParser) -> None:
     options.add("--seed N", "random seed", default="0")
     options.add("-k EXPRESSION", "only tests whose name or title matches, as in pytest")
     options.add("--only NAME", "only the test with exactly this name; repeatable", many=True)
-    options.add("--exhaustive", "with requests: every combination of contexts, not only every pair (hours)")
+    options.add("--exhaustive", "with pairs: all, not the seed's; with requests: every combination of contexts (hours)")
     options.add("--fail-known-bugs", "a known bug of the server's version fails its test")
     options.add("--list", "print the tests' names for -k and --only, and run nothing")
     options.add("-v --verbose", "also print the messages of tests that passed, and findings that repeat")
@@ -163,8 +161,10 @@ def _check_codec(arguments: argparse.Namespace) -> int:
     if arguments.path is None or arguments.capture is None:
         raise InputError("raftmon test codec needs a codec (a name or a .py file) and a capture of its protocol")
 
-    built_in = {codec.name: codec for codec in BUILT_IN}
-    codec = built_in.get(arguments.path) or codec_from(arguments.path)
+    from raftmon.monitor.raft.codec_contract import entry_effects, said_of_entries, said_of_rules, test_codec
+    from raftmon.monitor.raft.codecs.table import codec_from, find_built_in
+
+    codec = find_built_in(arguments.path) or codec_from(arguments.path)
     promises = test_codec(codec, arguments.capture, arguments.seed)
     status = 0 if all(promise.kept for promise in promises) else EXIT_INVALID
     if arguments.json:

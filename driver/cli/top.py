@@ -139,7 +139,7 @@ def _list_rare_messages(record: sqlite3.Connection | None, now_ns: int) -> list[
 
 
 def _render_violations(record: sqlite3.Connection | None) -> Iterator[RenderableType]:
-    """Yield the first violated rules of Raft."""
+    """Yield the first violated properties of Raft."""
     if record is None:
         return
     for (sentence,) in record.execute("SELECT sentence FROM violations ORDER BY id LIMIT 3"):

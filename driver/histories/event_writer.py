@@ -26,7 +26,7 @@ _MAX_ERROR_CHARACTERS = 10_000
 _NO_TEXT: Any = object.__str__  # what it gives is <object at 0x…>, or a set as {1, 2}
 
 
-def said(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """Return the error's text without secrets, or else the name of its type. A history can always record that."""
     try:
         text = redact(str(error))

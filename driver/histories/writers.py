@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 import numpy as np
-import orjson
 
+from raftmon.driver.histories.exact_json import encode_json
 from raftmon.driver.histories.functions import READING
 from raftmon.driver.histories.history import NEVER, OUTCOME_INFO, Columns, History
 from raftmon.driver.histories.operation import Operation
@@ -128,7 +128,7 @@ def edn(value: Any) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):
-        return orjson.dumps(value).decode()
+        return encode_json(value).decode()
     if isinstance(value, list | tuple):
         return "[" + " ".join(map(edn, value)) + "]"
     if isinstance(value, dict):
@@ -260,9 +260,7 @@ def _write_text_log(history: History, file: BinaryIO) -> None:
 
 
 WRITERS: dict[str, Callable[[History, BinaryIO], None]] = {
-    "jsonl": lambda history, file: file.writelines(
-        orjson.dumps(event, default=str, option=orjson.OPT_NON_STR_KEYS) + b"\n" for event in events_of(history)
-    ),
+    "jsonl": lambda history, file: file.writelines(encode_json(event) + b"\n" for event in events_of(history)),
     "edn": write_edn,
     "jepsen-log": _write_text_log,
     "append-kv": write_append_kv,

@@ -24,14 +24,16 @@ import contextlib
 import copy
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from random import Random
 from types import TracebackType
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from raftmon.adapters.capabilities import Leader
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, hooks
 from raftmon.driver.run import final_reads
 from raftmon.driver.run.clients.fleet import ClientFleet
+from raftmon.driver.run.clients.launcher import HostLauncher
 from raftmon.driver.run.cluster import health
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.lives import Death
@@ -57,6 +59,9 @@ from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.util import events
 from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.waiting import until
+
+if TYPE_CHECKING:
+    from raftmon.driver.histories.history import History
 
 LEAD_S = 0.1
 """From the order to begin a timed load until second 0: long enough for every client host to hear of it."""
@@ -91,6 +96,7 @@ class Run:
         self.response_s = _RESPONSE_S
         self.healers: list[Callable[[], None]] = []
         self._final_reads_ns: list[int] = []  # when each round of them ended
+        self._launcher = HostLauncher(self.folder.path, cluster.launch)
         self._fleet: ClientFleet | None = None
         self._is_connected = False
         self._begin_ns: int | None = None  # of the timed load that is working
@@ -131,6 +137,7 @@ class Run:
             self.cluster.__enter__()
         except BaseException:
             self._close_clients()
+            self._launcher.close()
             raise
         self._ready_ns = time.monotonic_ns()
         return self
@@ -147,6 +154,7 @@ class Run:
                 self.cluster.__exit__(kind, error, trace)
             finally:
                 self._close_clients()
+                self._launcher.close()
         if error is None:
             self.log.record(events.ClusterDown())
 
@@ -157,9 +165,14 @@ class Run:
 
         The client hosts then start while the nodes do, and rules that block their first requests are lifted meanwhile.
         """
-        self._fleet = ClientFleet(self.cluster.spec, load, self.folder.path, self.cluster.launch)
+        self._fleet = ClientFleet(self.cluster.spec, load, self.folder.path, self._launcher)
         self.cluster.meanwhile = self._fleet.start
         self.cluster.start_guard.is_extended = True
+
+    def expect_clients(self) -> None:
+        """Make the processes of the client hosts early, for a load that is not known yet. Call this before entering."""
+        hosts = [host.name for host in self.cluster.topology.clients]
+        self.cluster.before_threads = partial(self._launcher.fork_idle, hosts)
 
     def note_first_leader(self) -> None:
         """Wait for a leader before the work, and note it and whether a quorum serves."""
@@ -180,7 +193,7 @@ class Run:
         self.progress.phase("connecting clients")
         try:
             if self._fleet is None:
-                self._fleet = ClientFleet(cluster.spec, load, self.folder.path, cluster.launch)
+                self._fleet = ClientFleet(cluster.spec, load, self.folder.path, self._launcher)
                 self._fleet.start()
             with self._guarding("the clients have no response", OVERDUE_S / 2):
                 self._fleet.wait_connected(check=cluster.check_alive)
@@ -432,12 +445,18 @@ class Run:
         """Save the facts, so that ``raftmon check`` can judge the run whatever happens from now on."""
         save_facts(self.folder, self.facts)
 
-    def verdict(self) -> Results:
-        """Return the results of all checks on what was recorded. Raises InputError if that cannot be read."""
+    def verdict(self, history: History | None = None) -> Results:
+        """Return the results of all checks on what was recorded. Raises InputError if that cannot be read.
+
+        A caller that has read the complete ``history`` passes it, so that it is not read again.
+        """
         from raftmon.driver.analysis.verdict.judge import judge  # the checkers would delay the start of every run
 
         self.save_facts()
-        return judge(Recording(self.folder))
+        recording = Recording(self.folder)
+        if history is not None:
+            recording.history = history
+        return judge(recording)
 
 
 def _hurry(timeout_s: float) -> float:

@@ -2,8 +2,8 @@
 
 Users ask for a cluster in four ways: with the options of ``raftmon run``, with a test's marker, with a ``Scenario``,
 and by starting a search. The obvious design lets each of them carry its own description down to the code that starts
-the nodes. Then a new setting has to be added four times, and one that was forgotten is silently missing: a scenario
-once accused a correct server, because its description lacked what the system promises.
+the nodes. Then a new setting has to be added four times, and one that was forgotten is silently missing. A description
+that lacks what the system promises would accuse a correct server.
 
 So each of the four only translates its request into the two records below, and a ``Run`` (run.py) reads nothing else.
 Both are frozen and hold only plain values, so they can be compared, and sent to another process.

@@ -1,5 +1,5 @@
-"""``raftmon reproduce``: known bugs and published experiments as scenarios, each on affected and on control versions.
+"""Scenarios: short programs that show a known bug. The script ``regressions`` and ``raftmon reproduce`` play them.
 
-``scenario`` defines a scenario, ``stage`` is its interface to the cluster, ``loader`` finds it, ``execution`` runs it
-once in a ``worker``, and ``runner`` repeats the attempts.
+``scenario`` defines a scenario, ``stage`` is its interface to the cluster, ``loader`` finds it, and ``execution`` plays
+it once.
 """

@@ -51,7 +51,7 @@ def call_play(play: Play, stage: Stage) -> PlayResult:
 
 
 def _describe_untested(stage: Stage) -> str:
-    """Return the faults and rules that failed, never began or met nothing on a cluster that has stopped."""
+    """Return the faults and rules that failed, never began or had no effect on a cluster that has stopped."""
     counters = Recording(stage.inner.folder).counters
     warnings = stage.cluster.activity.warnings
     warnings.check_rules(counters, stage.inner.topology, is_final=True)
@@ -180,13 +180,13 @@ class ScenarioExecution:
         return msgspec.convert(about | result, ScenarioRow)
 
     def _judge(self, folder: RunFolder, outcome: ScenarioRow) -> Results:
-        """Return the verdict of all checks. A scenario has the liberties of a test, and fails if it shows its bug."""
+        """Return the verdict of all checks. A scenario is judged like a test, and fails if it shows its bug."""
         if self._stage is None:  # the cluster did not start, or did not stop
             return Results()
 
         activity = self._stage.cluster.activity
         activity.workload = activity.workload or self.scenario.workload
-        activity.liberties.has_failed = outcome.outcome != AttemptOutcome.NOT_SHOWN
+        activity.test_actions.has_failed = outcome.outcome != AttemptOutcome.NOT_SHOWN
         facts = self._stage.cluster.run.facts
         try:
             complete_recording(folder, facts, activity)

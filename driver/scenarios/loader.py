@@ -6,6 +6,7 @@ import enum
 import importlib
 import importlib.util
 import pkgutil
+import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -17,7 +18,6 @@ from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.anomalies.known_bugs import known_bugs_of
 from raftmon.driver.scenarios.scenario import Scenario, as_name
 from raftmon.driver.scenarios.stage import Stage
-from raftmon.driver.trials.older_ledgers import find_scenario_peers
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.loader import load_module
 from raftmon.setup.plugins.names import by_name
@@ -27,6 +27,7 @@ from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers, check_peers
 AFFECTED = "affected"
 CONTROL = "control"
 Play = Callable[[Stage], str | None]
+_SAVED_SCENARIO = re.compile(r"Shrunk from |Found by raftmon |Written by raftmon step")
 
 
 class AttemptOutcome(enum.StrEnum):
@@ -191,3 +192,8 @@ def load_scenario(name: str) -> LoadedScenario:
     if name not in known:
         raise unknown("scenario", name, scenarios(), ", or a .py file", "raftmon reproduce --list")
     return known[name]
+
+
+def find_scenario_peers(docstring: str) -> Peers:
+    """Return ``peers`` for a scenario that lacks it. A file that raftmon saved without it had silent kills."""
+    return "silence" if _SAVED_SCENARIO.match(docstring) else DEFAULT_PEERS

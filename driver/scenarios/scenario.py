@@ -44,11 +44,6 @@ def as_name(text: str) -> str:
     return re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-")
 
 
-def in_short(sentence: str, most: int = 200) -> str:
-    """Return the sentence, shortened to ``most`` characters."""
-    return sentence if len(sentence) <= most else sentence[: most - 1] + "…"
-
-
 BEYOND_TCP = "not with TCP alone"
 """How ``Scenario.needs`` begins if messages must overtake each other on one TCP connection, or come twice."""
 

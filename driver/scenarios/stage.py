@@ -32,12 +32,12 @@ from raftmon.driver.storage.config import update_settings
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.rule_owners import is_user_rule
-from raftmon.driver.testing.clients_fixture import TestClients
-from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.clients.clients_fixture import TestClients
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.fixtures.monitor_fixture import TestMonitor
+from raftmon.driver.testing.fixtures.recorded_client import RecordedClient
 from raftmon.driver.testing.judging import complete_facts, is_fault_in_force, settle_test
-from raftmon.driver.testing.monitor_fixture import TestMonitor
-from raftmon.driver.testing.recorded_client import RecordedClient
-from raftmon.driver.testing.run_warnings import Notice
+from raftmon.driver.testing.reporting.run_warnings import Notice
 from raftmon.monitor.control.client import read_counters
 from raftmon.monitor.raft.database.query import find_highest_term
 from raftmon.monitor.raft.database.reading import open_messages
@@ -61,7 +61,11 @@ _NOT_RETRIED = (*MISTAKES, CouldNotSetUp, ServerMissing)
 
 
 class Stage:
-    """The cluster of one attempt. The pytest fixtures have the same methods."""
+    """The cluster of one attempt. ``cluster``, ``monitor`` and ``clients`` are the fixtures of a test.
+
+    ``on_control`` is whether the attempt is the scenario's control. A step that does not succeed in time raises
+    CouldNotSetUp.
+    """
 
     def __init__(self, scenario: Scenario, run: Run, folder: Path | None = None, *, on_control: bool = False) -> None:
         self.scenario = scenario
@@ -126,7 +130,7 @@ class Stage:
         return Recording.so_far(self.inner.folder, RunFacts())
 
     def violation(self, invariant: str | None = None) -> str | None:
-        """Return a description of the first message that violated this rule of Raft (default: any rule), or None."""
+        """Return a description of the first message that violated this property of Raft (default: any), or None."""
         violations = new_violations(self.inner.folder.path)()
         return next((str(violation) for violation in violations if invariant in (None, violation.rule)), None)
 
@@ -236,7 +240,7 @@ class Stage:
         has_failed = check is not None and bool(check.write_error or check.list_failed())
         if self._last_check is not None or (has_failed and self._scenario_folder is not None):
             recording = self._run.open_recording()
-            recording.facts.liberties = self.cluster.activity.liberties
+            recording.facts.test_actions = self.cluster.activity.test_actions
             for result in run_checks(recording, (), only=[RECOVERY]).results:
                 raise CouldNotSetUp(result.sentence)
         return None

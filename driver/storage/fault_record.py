@@ -80,7 +80,7 @@ class FaultRecord(msgspec.Struct):
     # What it acted on.
     nodes: tuple[str, ...] = ()
     links: tuple[str, ...] = ()  # such as ``n1->n2``; of a rule, those on which it dropped every packet
-    hit_links: tuple[str, ...] = ()  # on which a rule met something
+    hit_links: tuple[str, ...] = ()  # on which a rule had an effect
     kinds: frozenset[str] = frozenset()  # of the messages on which it acted; empty if unknown
     hits: int | None = None  # only a rule has them
 
@@ -135,7 +135,7 @@ class FaultRecord(msgspec.Struct):
 
     @property
     def has_acted(self) -> bool:
-        """False if its start failed, or if it met nothing."""
+        """False if its start failed, or if it had no effect."""
         needs_target = self.links or (self.kills and not self.nodes)
         return bool(self.did) and self.hits != 0 and not (needs_target and self.verdict == "inconclusive")
 

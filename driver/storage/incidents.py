@@ -94,10 +94,12 @@ class Phase:
 class Incident(Outage):
     """An outage with its ``causes``. Its ``phases`` follow each other without a gap, from its start to its end.
 
-    Only a diagnosis has ``remarks``: what the packets add, such as the entries that a node fell behind. An outage of
-    the cluster has ``only_asked`` if the clients tried just that node, as with ``--pin``. Others may have served them.
-    It has ``cut_off_hosts`` if only those client hosts asked, and they were cut off. The cluster may have been healthy.
-    Without clients, it has the ``group`` that lacked a leader if there are several.
+    ``node`` is None if the whole cluster served no client.
+
+    - ``remarks``: only in a diagnosis: what the packets add, such as the entries that a node fell behind
+    - ``only_asked``: set if the clients tried just that node, as with ``--pin``. Others may have served them
+    - ``cut_off_hosts``: set if only those client hosts asked, and they were cut off. The cluster may have been healthy
+    - ``group``: without clients, the Raft group that lacked a leader, if there are several
     """
 
     phases: tuple[Phase, ...]

@@ -31,10 +31,10 @@ def read_monitor_config(folder: Path) -> MonitorConfig:
 
 
 def list_codecs(config: MonitorConfig, given: Iterable[str]) -> tuple[Codec, ...]:
-    """Return all codecs, those of ``given`` files too, in the order in which the monitor's own recorder asked them."""
+    """Return the codecs, those of ``given`` files too, in the order in which the monitor's own recorder asked them."""
     from raftmon.monitor.raft.codecs.base import asked_first  # only a command that decodes needs the codecs
-    from raftmon.monitor.raft.codecs.table import all_codecs
+    from raftmon.monitor.raft.codecs.table import codecs_for
     from raftmon.setup.plugins.raft_wire import names_raft_codec
 
     settings = filter(names_raft_codec, config.codecs)  # they are data, so they need no trust
-    return asked_first(config.decode, all_codecs([*settings, *given]))
+    return asked_first(config.decode, codecs_for(config.only_system, [*settings, *given]))

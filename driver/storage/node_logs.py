@@ -94,7 +94,9 @@ class NodeLogs:
             yield from _group_lines(path, life, moments)
 
         if not moments and any(life.lines for life in lives):
-            self._warn(path, "the times cannot be read, so the lines stand at the start or the crash of their process")
+            self._warn(
+                path, "the times cannot be read, so the lines are put at the start or the crash of their process"
+            )
         elif misfits := len(stamps) - len(moments):
             self._warn(path, f"the time of {counted(misfits, 'line')} lies outside the run, and was ignored")
 

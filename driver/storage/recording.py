@@ -35,7 +35,7 @@ from raftmon.driver.storage.config import Config, StoredSettings
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.older_runs.config import upgrade_config
 from raftmon.driver.storage.older_runs.results import upgrade_facts, upgrade_results
-from raftmon.driver.storage.results import Results, RunFacts
+from raftmon.driver.storage.results import STORED_FACTS, Results, RunFacts
 from raftmon.driver.storage.run_folder import CONFIG, FACTS, FACTS_FORMAT, RESULTS, RunFolder
 from raftmon.monitor.config import MonitorConfig, names_by_address
 from raftmon.monitor.stored_counters import COUNTERS_FILE, Counters, parse_counters
@@ -47,6 +47,7 @@ from raftmon.setup.util.run_log import RunLog
 
 if TYPE_CHECKING:
     from raftmon.driver.histories.history import History
+    from raftmon.monitor.raft.codecs.base import Codec
 
 _FIRST_FORMAT_OF_CONFIG = 3  # whose config.json has today's fields
 
@@ -64,10 +65,11 @@ class Recording:
         database: Path | None = None,
         capture: Path | None = None,
         names: Mapping[str, str] | None = None,
+        codecs: Sequence[str] = (),
     ) -> None:
         """``database``, and the ``capture`` from which it was decoded, replace the folder's messages and packets.
 
-        ``names`` are those that the user gave to addresses.
+        ``names`` are those that the user gave to addresses, and ``codecs`` those that the user gave for the packets.
         """
         self.folder = folder
         self.has_folder = folder is not NO_FOLDER
@@ -76,6 +78,7 @@ class Recording:
         self.is_live = False
         self._capture = capture
         self._given_names = names or {}
+        self._given_codecs = codecs
 
     @classmethod
     def open(cls, path: Path) -> Recording:
@@ -141,7 +144,7 @@ class Recording:
         if path.exists() and not self.has_results:
             raise InputError(f"{path} cannot be read")
         content = upgrade_results(self.results_content, lambda: self.history)
-        decisive = (*RunFacts.__struct_fields__, "error", "reasons", "checkers", "test")
+        decisive = (*STORED_FACTS, "error", "reasons", "checkers", "test")
         try:
             msgspec.convert({name: content[name] for name in decisive if name in content}, Results)
         except msgspec.ValidationError as error:
@@ -261,6 +264,14 @@ class Recording:
         from raftmon.monitor.packets.capture_reader import is_capture
 
         return self.folder.packets if is_capture(self.folder.packets) else None
+
+    @cached_property
+    def codecs(self) -> tuple[Codec, ...]:
+        """The codecs for ``capture``. A file that the run has used is among them only if the user gave it again."""
+        from raftmon.driver.storage.monitor_config import list_codecs, read_monitor_config
+
+        config = self.monitor_config if self._capture is None else read_monitor_config(self._capture.parent)
+        return list_codecs(config, self._given_codecs)
 
     @cached_property
     def messages(self) -> sqlite3.Connection:

@@ -16,6 +16,7 @@ import enum
 from typing import Any
 
 from msgspec import Struct, field
+from msgspec.structs import fields
 
 from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.config import StoredSettings
@@ -91,8 +92,8 @@ class ConnectionWaitRow(Struct, frozen=True):
     is_outage: bool  # meanwhile no host had a reply or a working connection
 
 
-class Liberties(Struct, kw_only=True):
-    """What a test did that a run never does. ``analysis/verdict/liberties.py`` says what follows for the checks."""
+class ActionsOfTest(Struct, kw_only=True):
+    """What a test did that a run never does. ``analysis/verdict/preconditions.py`` says what follows for the checks."""
 
     ran_workload: bool = False  # clients worked until their final reads
     expects_no_service: bool = False  # they began with ``at_least=0``, and no operation succeeded
@@ -123,8 +124,8 @@ class RunFacts(Struct, kw_only=True):
     lifted_rules: list[str] | None = None  # the user's rules that were lifted at ``ended_ns``; None if all stayed
     connection_waits: list[ConnectionWaitRow] = []
     out_of_space: bool = False  # a nearly full disk ended the work early
-    requires_acts: bool = False  # a named fault or a given rule that met nothing makes the run *unknown*
-    liberties: Liberties | None = None  # only the run of a test has them
+    requires_acts: bool = False  # a named fault or a given rule that had no effect makes the run *unknown*
+    test_actions: ActionsOfTest | None = field(default=None, name="liberties")  # only the run of a test has them
     unrecorded_keys: list[str] = []  # keys, as text, that a client changed whose calls are not in the history
     doubtful_keys: list[str] = []  # keys that such a client may have changed
     settled_checks: list[str] = []  # those whose evidence is not in the recording, so that only a stored result counts
@@ -137,6 +138,10 @@ class RunFacts(Struct, kw_only=True):
     def list_facts(self) -> dict[str, Any]:
         """Return the facts by name, as arguments for ``Results``."""
         return {name: getattr(self, name) for name in RunFacts.__struct_fields__}
+
+
+STORED_FACTS = tuple(fact.encode_name for fact in fields(RunFacts))
+"""The keys of the facts in ``results.json`` and ``facts.json``."""
 
 
 class CheckerRow(Struct, frozen=True):
@@ -173,7 +178,7 @@ class Explanation(Struct, frozen=True):
     wire: tuple[str, ...] = ()  # what was proposed and committed, and which messages arrived twice
     nodes: tuple[str, ...] = ()  # what each node stores, and what its disk kept over a restart
     known: str = ""  # the sentence that names the ``known_bugs``
-    rule_only: bool = False  # ``blame`` only repeats the broken rule of Raft
+    rule_only: bool = False  # ``blame`` only repeats the broken property of Raft
     messages: tuple[str, ...] = ()  # those that broke the rule
     finding: str = ""  # the short form of ``anomaly``
     has_cause: bool = True

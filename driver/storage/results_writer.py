@@ -16,7 +16,7 @@ import msgspec
 from raftmon.driver.storage.client_counts import FleetStats
 from raftmon.driver.storage.config import StoredSettings
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import Results, RunFacts
+from raftmon.driver.storage.results import STORED_FACTS, Results, RunFacts
 from raftmon.driver.storage.run_folder import FACTS, FACTS_FORMAT, RESULTS, RunFolder
 
 _ONLY_IF_SET = ("error", "test", "scenario", "experiment")
@@ -36,8 +36,6 @@ def save_results(folder: RunFolder, results: Results) -> None:
         earlier = Recording(folder)
         if earlier.has_results:
             content = _keep_unknown_fields(earlier.results_content, format_results(earlier.results), content)
-        if results.settled_checks and "final_check" in content:  # the migration no longer adds the waived checks
-            content["settled_checks"] = list(results.settled_checks)
         folder.save(RESULTS, content)
     with contextlib.suppress(OSError):
         folder.release_reserve()
@@ -61,7 +59,7 @@ def format_results(results: Results) -> dict[str, Any]:
 
     absent_if_empty: tuple[str, ...] = _ONLY_IF_SET
     if results.error is not None or not results.checkers:  # an empty list of outages would claim that there were none
-        absent_if_empty = tuple(name for name in content if name not in (*RunFacts.__struct_fields__, "stayed_down"))
+        absent_if_empty = tuple(name for name in content if name not in (*STORED_FACTS, "stayed_down"))
     return {name: value for name, value in content.items() if value or name not in absent_if_empty}
 
 
@@ -79,7 +77,12 @@ def _simplify(value: Any) -> Any:
 
 
 def _keep_unknown_fields(stored: Any, known: Any, new: Any) -> Any:
-    """Return ``new`` with all parts of ``stored`` that the record did not take. ``known`` is what it did take."""
+    """Return ``new`` with all parts of ``stored`` that the record did not take. ``known`` is what it did take.
+
+    What a migration has appended to a list is kept too, because the new file is not migrated again.
+    """
+    if isinstance(stored, list) and isinstance(known, list | tuple):
+        stored = [*stored, *known[len(stored) :]]
     if new == known:
         return stored
     if isinstance(stored, dict) and isinstance(known, dict) and isinstance(new, dict):

@@ -16,6 +16,7 @@ import os
 import re
 import secrets
 import shutil
+import sys
 import weakref
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -41,7 +42,7 @@ STORES = "stores.jsonl"
 PLOTS = "plots.svg"
 MARK = ".raftmon-run"
 REPLACEABLE = ".until-next-test"
-"""Marks a run that ``raftmon test`` may remove (driver/testing/kept_runs.py)."""
+"""Marks a run that ``raftmon test`` may remove (driver/testing/reporting/kept_runs.py)."""
 LIVE = "live.json"
 """Names the outer process of a running run's sandbox."""
 FINISH = "finish.wanted"
@@ -411,12 +412,15 @@ def _names(folder: Path) -> list[str]:
         return []
 
 
-def find_run(given: str | None, store: Path) -> RunFolder:
-    """Return the run that a user selects by its path or a part of its time stamp. The default is the newest.
+def find_run(given: str | None, store: Path, *, may_guess: bool = True) -> RunFolder:
+    """Return the run that a user selects by its path or a part of its name. The default is the newest.
 
-    Raises InputError if there is none, or if a newer raftmon recorded it.
+    If that part fits several runs of one test, this takes the newest, and says so on standard error. A command that
+    changes a live cluster passes ``may_guess=False``, which makes that an error.
+
+    Raises InputError if there is no such run, or if a newer raftmon recorded it.
     """
-    folder = _select_run(given, store)
+    folder = _select_run(given, store, may_guess)
     if not os.access(folder.path, os.R_OK | os.X_OK):
         raise InputError(f"{folder.path} belongs to another user and is not readable: ask for a copy")
     folder.load(CONFIG)  # raises if the format is too new
@@ -444,8 +448,15 @@ def _match_runs(given: str, runs: Sequence[RunFolder]) -> list[RunFolder]:
     )
 
 
-def _select_run(given: str | None, store: Path) -> RunFolder:
-    """Return the latest run, the run in the folder ``given``, the newest of that name, or the only one that matches."""
+def _are_repetitions(runs: Sequence[RunFolder]) -> bool:
+    """Whether the runs have one name and one test. The names of two tests can be cut to the same name of a run."""
+    if len({run.path.parent.name for run in runs}) > 1:
+        return False
+    return len({_read_test(run, "name") for run in runs} - {""}) <= 1  # an unfinished run names no test
+
+
+def _select_run(given: str | None, store: Path, may_guess: bool) -> RunFolder:
+    """Return the latest run, the run in the folder ``given``, or the newest that has this name or a part of it."""
     if given is None or given == "latest":
         latest = store / "latest"
         if not latest.exists():
@@ -466,12 +477,17 @@ def _select_run(given: str | None, store: Path) -> RunFolder:
     matches = _match_runs(given, list(list_runs(store)))
     if not matches:
         raise InputError(f"there is no {missing} {given!r}, and no run in {store} has that name: check its spelling")
-    if len(matches) > 1 and matches[-1].path.parent.name != given:
+    newest = matches[-1]
+    if len(matches) == 1 or newest.path.parent.name == given:
+        return newest
+
+    if not (may_guess and _are_repetitions(matches)):
         examples = ", ".join(run.title for run in matches[:5])
         raise InputError(
             f"{len(matches)} runs in {store} are called {given!r} ({examples}…): give the run's folder instead"
         )
-    return matches[-1]
+    print(f"raftmon: {given!r} matches {len(matches)} runs; taking the newest, {newest.path}", file=sys.stderr)
+    return newest
 
 
 def live_socket(folder: RunFolder) -> Path:

@@ -36,7 +36,7 @@ from raftmon.driver.storage.private_data import (
 )
 from raftmon.driver.storage.quotes import LEFT_OUT, Quote, remove_quotes
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import CheckerRow, Results, RunFacts, TestRow
+from raftmon.driver.storage.results import STORED_FACTS, CheckerRow, Results, TestRow
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import CONFIG, MARK, RESULTS, STORES, RunFolder, json_object
 from raftmon.driver.storage.shared_messages import copy_database
@@ -205,7 +205,7 @@ def _settle_checks(recording: Recording, selected: dict[str, Any]) -> None:
     """Let the stored result count for each check whose evidence the copy lacks, so that its verdict is the run's."""
     results = recording.results
     settled = [_CHECK_OF_ENTRIES] if has_programs(recording) else []
-    if any(name in recording.results_content and name not in selected for name in RunFacts.__struct_fields__):
+    if any(name in recording.results_content and name not in selected for name in STORED_FACTS):
         settled = list(results.checkers)
     if settled and results.checkers:
         selected["settled_checks"] = list(dict.fromkeys([*results.settled_checks, *settled]))

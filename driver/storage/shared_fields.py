@@ -72,7 +72,7 @@ def _refer_in_command(command: Any) -> list[str]:
 
 
 def _select_test(test: Any) -> Any:
-    """The evidence for a broken rule of Raft is its messages. Any other may be the end of a log."""
+    """The evidence for a broken property of Raft is its messages. Any other may be the end of a log."""
     names = "name title outcome own_outcome rule statement known_bugs crashed is_checked left_out"
     has_rule = isinstance(test, dict) and test.get("rule")
     return _fields(names, finding=quote_finding, evidence=_each(str if has_rule else quote_log_line))(test)

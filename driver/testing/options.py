@@ -17,6 +17,8 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import START_S
 
 DEFAULT_NODES = 3
+SCRIPT_ATTEMPTS = 3
+"""How often ``raftmon test`` tries by default to set up a test."""
 SHORT_NAMES = ("system", "server", "system-option", "nodes", "client-hosts", "rules", "seed", "start-timeout", "store")
 REWRITE_OPTION = "--raftmon-rewrite"
 INVOCATION = pytest.StashKey[str]()
@@ -59,7 +61,7 @@ def add_options(parser: pytest.Parser) -> None:
     add("store DIR", "where runs are kept (default: store)", default="store")
     add("keep WHICH", "keep the runs of failed tests (default), or all", choices=("failed", "all"), default="failed")
     group.addoption(REWRITE_OPTION, action="store_true", help="write the golden files of the tests' transcripts")
-    group.addoption("--raftmon-exhaustive", action="store_true", help="the script requests takes every combination")
+    group.addoption("--raftmon-exhaustive", action="store_true", help="the scripts take every combination")
     group.addoption("--raftmon-fail-known-bugs", action="store_true", help="a known bug of the server fails its test")
 
 

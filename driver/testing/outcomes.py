@@ -62,7 +62,7 @@ class Undecided(AssertionError):
 
 
 class RuleBroken(AssertionError):
-    """The system broke the rule that the test checks. The message is shown without a traceback."""
+    """The system broke the property that the test checks. The message is shown without a traceback."""
 
 
 class Stuck(RuleBroken):

@@ -23,6 +23,8 @@ import pytest
 
 from raftmon.driver.testing import options
 from raftmon.driver.testing.deadlines import PYTEST_TIMEOUT_S, find_timeout_s
+from raftmon.driver.testing.lifecycle.relay import RELAY, RelayKind
+from raftmon.driver.testing.lifecycle.sandboxed import NO_SERVER, SandboxRunner, publish, run_here
 from raftmon.driver.testing.outcomes import (
     NEEDS_FUSE,
     BadVerdict,
@@ -30,17 +32,17 @@ from raftmon.driver.testing.outcomes import (
     LeaderHidden,
     NeverEntered,
     NoFuse,
+    NotSetUp,
     RuleBroken,
     Stuck,
     not_applicable,
 )
-from raftmon.driver.testing.relay import RELAY, RelayKind
-from raftmon.driver.testing.reports import annotate
+from raftmon.driver.testing.reporting.reports import annotate
+from raftmon.driver.testing.reporting.session_rules import SESSION_RULES, SessionRules
+from raftmon.driver.testing.reporting.terminal_summary import print_known_bugs, wrap_failures
+from raftmon.driver.testing.reporting.unentered import UNENTERED
 from raftmon.driver.testing.rewriting import limit_rewriting
-from raftmon.driver.testing.sandboxed import NO_SERVER, SandboxRunner, publish, run_here
 from raftmon.driver.testing.selection import NET_MARKER, is_raftmon_test, share_sandbox, shares_cluster
-from raftmon.driver.testing.session_rules import SESSION_RULES, SessionRules
-from raftmon.driver.testing.unentered import UNENTERED
 from raftmon.setup.errors import EXIT_INTERNAL, NEEDS_LINUX, InputError
 from raftmon.setup.process import sandbox
 from raftmon.setup.util.syscalls import is_linux
@@ -79,6 +81,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(config.stash[SESSION_RULES])
     config.addinivalue_line("markers", "cluster(**options): the cluster of this one test: nodes, client_hosts, …")
     config.addinivalue_line("markers", "raftmon_title(text): the test's name in the output of raftmon test")
+    config.addinivalue_line("markers", "raftmon_long: the test mostly waits, so raftmon test starts it first")
     config.addinivalue_line("markers", NET_MARKER)
     options.add_aliases(config)
 
@@ -138,6 +141,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
         if unentered := UNENTERED.describe_forgotten():  # the likely cause
             error.add_note(unentered)
         _add_circumstances(item, error)
+        _add_transcript(item, error)
         raise
     return result
 
@@ -149,14 +153,14 @@ def _recognizing_stalls(item: pytest.Item) -> Iterator[None]:
         yield
     except Stuck as stuck:
         if _CLUSTER in item.stash:
-            from raftmon.driver.testing.anomalies import recognize_stall
+            from raftmon.driver.testing.fixtures.anomalies import recognize_stall
 
             recognize_stall(item.stash[_CLUSTER], stuck)
         raise
 
 
 def _add_circumstances(item: pytest.Item, error: BaseException) -> None:
-    """Add to a broken rule its Raft group if there are several, and what the disks lost.
+    """Add to a broken property its Raft group if there are several, and what the disks lost.
 
     An author who sees an fsync in the code would otherwise suspect raftmon.
     """
@@ -167,6 +171,14 @@ def _add_circumstances(item: pytest.Item, error: BaseException) -> None:
         error.args = ("\n".join([f"{group}{error}", *raft.describe_power_cuts()]),)
 
 
+def _add_transcript(item: pytest.Item, error: BaseException) -> None:
+    """Show the steps that led to a failed ``assert`` of a frozen test. A ``TranscriptMismatch`` has them already."""
+    raft: Any = getattr(item, "funcargs", {}).get("_steering")
+    if type(error) is AssertionError and getattr(raft, "is_frozen", False):
+        with contextlib.suppress(NotSetUp):  # the recorder is behind
+            item.add_report_section("call", "transcript", raft.format_last_steps())
+
+
 def _conclude(item: pytest.Item) -> None:
     """End a directed test with a heal under the oracle of progress, and report crashes of removed members.
 
@@ -174,14 +186,14 @@ def _conclude(item: pytest.Item) -> None:
     """
     raft: Any = getattr(item, "funcargs", {}).get("_steering")
     if raft is not None and raft.cluster.is_judged and not raft.has_recovered:
-        from raftmon.driver.testing.callers import is_own_file
-        from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
+        from raftmon.driver.testing.progress.premises import is_cluster_intact
+        from raftmon.driver.testing.reporting.callers import is_own_file
 
         # A shipped test that damages or removes a node declares it in ``may_exit``.
         if is_own_file(str(item.path)) or is_cluster_intact(raft.cluster):
             raft.heal_at_end()
     if _CLUSTER in item.stash:
-        from raftmon.driver.testing.features import report_parting_crashes
+        from raftmon.driver.testing.server_features.features import report_parting_crashes
 
         report_parting_crashes(item.stash[_CLUSTER])
     if raft is not None and raft.has_only_killed and _wants_disks(item):
@@ -230,10 +242,19 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     return report
 
 
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_terminal_summary(terminalreporter: Any) -> Generator[None, Any, Any]:
+    """Fit raftmon's own messages to the terminal, and say which known bugs the tests have met."""
+    wrap_failures(terminalreporter)
+    result = yield
+    print_known_bugs(terminalreporter)
+    return result
+
+
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest) -> Iterator[Any]:
-    """Yield a new cluster behind the monitor, or the module's (raftmon.driver.testing.cluster_fixture.TestCluster)."""
-    from raftmon.driver.testing.cluster_slot import ClusterSlot
+    """Yield a new cluster behind the monitor, or the module's (raftmon.testing.TestCluster)."""
+    from raftmon.driver.testing.lifecycle.cluster_slot import ClusterSlot
 
     test = request.node
     if reason := test.stash.get(NO_SERVER, ""):
@@ -248,7 +269,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Any]:
 
 @pytest.fixture(scope="module")
 def _raftmon_shared_slot(request: pytest.FixtureRequest) -> Iterator[Any]:
-    from raftmon.driver.testing.cluster_slot import ClusterSlot
+    from raftmon.driver.testing.lifecycle.cluster_slot import ClusterSlot
 
     slot = ClusterSlot(request.node)
     yield slot
@@ -263,8 +284,8 @@ def _shared_cluster(_raftmon_shared_slot: Any, request: pytest.FixtureRequest) -
 
 @pytest.fixture
 def monitor(cluster: Any) -> Iterator[Any]:
-    """Yield the monitor between the nodes (raftmon.driver.testing.monitor_fixture.TestMonitor)."""
-    from raftmon.driver.testing.monitor_fixture import TestMonitor
+    """Yield the monitor between the nodes (raftmon.driver.testing.fixtures.monitor_fixture.TestMonitor)."""
+    from raftmon.driver.testing.fixtures.monitor_fixture import TestMonitor
 
     with TestMonitor(cluster) as connection:
         yield connection
@@ -272,16 +293,16 @@ def monitor(cluster: Any) -> Iterator[Any]:
 
 @pytest.fixture
 def clients(cluster: Any) -> Any:
-    """Return the client hosts (raftmon.driver.testing.clients_fixture.TestClients)."""
-    from raftmon.driver.testing.clients_fixture import TestClients
+    """Return the client hosts (raftmon.driver.testing.clients.clients_fixture.TestClients)."""
+    from raftmon.driver.testing.clients.clients_fixture import TestClients
 
     return TestClients(cluster)
 
 
 @pytest.fixture
 def history(cluster: Any) -> Any:
-    """Return the clients' history (raftmon.driver.testing.clients_fixture.TestHistory)."""
-    from raftmon.driver.testing.clients_fixture import TestHistory
+    """Return the clients' history (raftmon.driver.testing.clients.clients_fixture.TestHistory)."""
+    from raftmon.driver.testing.clients.clients_fixture import TestHistory
 
     return TestHistory(cluster)
 

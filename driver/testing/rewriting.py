@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import pytest
 
-_WITH_TESTS = ("raftmon.driver.testing.scripts", "raftmon.driver.testing.clients_fixture")
+_WITH_TESTS = ("raftmon.driver.testing.scripts", "raftmon.driver.testing.clients.clients_fixture")
 """Their assertions are about the cluster. pytest also rewrites each file that is named like a test, wherever it is."""
 
 

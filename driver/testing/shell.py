@@ -11,9 +11,9 @@ from typing import Any
 from raftmon.driver.run.faults.base import Effect
 from raftmon.driver.run.faults.registry import catalogue
 from raftmon.driver.run.run import Run
-from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.monitor_fixture import TestMonitor
+from raftmon.driver.testing.clients.clients_fixture import TestClients, TestHistory
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.fixtures.monitor_fixture import TestMonitor
 
 BANNER = """
 The cluster is up and the monitor is live. In scope:

@@ -74,7 +74,7 @@ CODEC = Codec(
     why_not="its messages are cut out of their streams, not changed in place",
     unit=unit_of(MyTap),  # rules act on its messages
     ordered=frozenset({"peer"}),
-    # What this Raft guarantees. Each field lets raftmon check more rules: help(Variant).
+    # What this Raft guarantees. Each field lets raftmon check more properties: help(Variant).
     variant=Variant(
         acks_match=True,
         heartbeats_commit=True,

@@ -2,7 +2,7 @@
 
     raftmon reproduce ./my_scenario.py --repeat 5
 
-docs/reference/python-scenario.md has every field of Scenario and every method of stage.
+docs/reference/python-scenario.md describes the fields of Scenario and the methods of stage.
 """
 
 from raftmon.scenario import CouldNotSetUp, Scenario

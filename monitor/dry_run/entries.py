@@ -8,21 +8,18 @@ a message needs them.
 from __future__ import annotations
 
 import sqlite3
-from collections import OrderedDict
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import lru_cache, partial
 from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.base import Codec
-from raftmon.monitor.raft.database.schema import RUN_ALIGNMENT
-from raftmon.monitor.raft.database.store import KEPT_VALUE
-from raftmon.monitor.raft.message import Entry, LoggedOperation, restore_key
+from raftmon.monitor.raft.database.captured_entries import CapturedEntries
+from raftmon.monitor.raft.database.schema import KEPT_VALUE, RUN_ALIGNMENT
+from raftmon.monitor.raft.message import LoggedOperation, restore_key
 from raftmon.monitor.rules.message_view import with_text_bytes
 
-_MAX_PACKETS = 256  # whose messages wait for their rows
 _MAX_REMEMBERED = 1 << 16  # entries
 _CONTENT = f"value_size > {KEPT_VALUE}, operation, key, value, request_id, detail"
 _OF_MESSAGE = f"SELECT position, {_CONTENT} FROM entries WHERE message = ? ORDER BY position, part"
@@ -43,14 +40,13 @@ class RecordedEntries:
     def __init__(self, database: sqlite3.Connection, capture: Path | None, codecs: Sequence[Codec]) -> None:
         self.incomplete = 0
         self._database = database
-        self._packets = _DecodedPackets(capture, codecs)
+        self._captured = CapturedEntries(database, capture, codecs)
         self._restore = lru_cache(_MAX_REMEMBERED)(_restore_operation)  # every follower gets the same entries
         self._has_runs = bool(database.execute("SELECT 1 FROM sqlite_master WHERE name = 'entry_runs'").fetchone())
         self._recall_run = lru_cache(_MAX_REMEMBERED // RUN_ALIGNMENT)(partial(self._select, _OF_RUN))
 
     def read_operations(self, message: sqlite3.Row) -> list[LoggedOperation]:
-        """Return the operations in a row of ``messages``. Call it for each row that has entries, in their order."""
-        ordinal = self._packets.count_message(message["last_packet"])
+        """Return the operations in a row of ``messages``. Call it for rows that have entries, in their order."""
         if self._has_runs and message["entries"] > RUN_ALIGNMENT:  # a leader may repeat these in each append
             parts = [self._recall_run(*run) for run in self._database.execute(_RUNS, (message["id"],))]
         else:
@@ -59,7 +55,7 @@ class RecordedEntries:
         if sum(part.whole for part in parts) >= message["entries"]:
             return stored
 
-        if entries := self._packets.find_entries(message["last_packet"], ordinal):
+        if entries := self._captured.find_entries(message["id"]):
             return [with_text_bytes(operation) for entry in entries for operation in entry.operations]
         self.incomplete += 1
         return stored
@@ -68,46 +64,6 @@ class RecordedEntries:
         rows = self._database.execute(query, parameters).fetchall()
         whole = {row[0] for row in rows} - {row[0] for row in rows if row[1]}
         return _Stored([self._restore(row[2:]) for row in rows], len(whole))
-
-
-class _DecodedPackets:
-    """The entries in a capture's messages, by their last packets. It decodes no further than it is asked."""
-
-    def __init__(self, capture: Path | None, codecs: Sequence[Codec]) -> None:
-        self._entries: OrderedDict[int, list[tuple[Entry, ...]]] = OrderedDict()
-        self._counts: OrderedDict[int, int] = OrderedDict()
-        self._steps = iter(()) if capture is None else self._decode(capture, codecs)
-        self._last_decoded = 0
-        self._last_counted = 0
-
-    def count_message(self, packet: int) -> int:
-        """Count a message with entries, and return how many before it have ended in the same packet."""
-        ordinal = self._counts.get(packet, 0)
-        self._counts[packet] = ordinal + 1
-        self._last_counted = max(self._last_counted, packet)
-        if len(self._counts) > _MAX_PACKETS:
-            self._counts.popitem(last=False)
-        return ordinal
-
-    def find_entries(self, packet: int, ordinal: int) -> tuple[Entry, ...]:
-        """Return the entries of the message that was counted last. Empty if the capture lacks it."""
-        while self._last_decoded < self._last_counted and (number := next(self._steps, None)) is not None:
-            self._last_decoded = number
-        messages = self._entries.get(packet, ())
-        return messages[ordinal] if ordinal < len(messages) else ()
-
-    def _decode(self, capture: Path, codecs: Sequence[Codec]) -> Iterator[int]:
-        """Decode one packet at each step, and yield its number."""
-        from raftmon.monitor.raft.decoder import Decoder
-
-        decoder = Decoder(codecs=codecs, forgiving=True)
-        for packet in read_capture(capture):
-            for message in decoder.add_captured(packet):
-                if message.entries:
-                    self._entries.setdefault(message.last_packet, []).append(message.entries)
-            while len(self._entries) > _MAX_PACKETS:
-                self._entries.popitem(last=False)
-            yield packet.number
 
 
 def _restore_operation(content: tuple[Any, ...]) -> LoggedOperation:

@@ -19,8 +19,7 @@ from raftmon.monitor.dry_run.samples import MessageSample, Sample, add_operation
 from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import PacketView
-from raftmon.monitor.raft.codecs.base import Codec
-from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.codecs.base import Codec, load_built_in
 from raftmon.monitor.raft.database.contents import list_message_nodes, read_wall_offset_ns
 from raftmon.monitor.raft.database.location import MESSAGES_FILE, locate_messages
 from raftmon.monitor.raft.database.query import Filter, first_time, parse_head, select_messages
@@ -42,10 +41,12 @@ class RecordedTraffic:
     if it is unknown. ``gaps`` counts what rules did not see in full, by a description.
     """
 
-    def __init__(self, database: sqlite3.Connection, capture: Path | None, codecs: Sequence[Codec] = BUILT_IN) -> None:
+    def __init__(
+        self, database: sqlite3.Connection, capture: Path | None, codecs: Sequence[Codec] | None = None
+    ) -> None:
         self._database = database
         self._capture = capture
-        self._codecs = codecs
+        self._codecs = load_built_in() if codecs is None else codecs
         self.gaps: Counter[str] = Counter()
 
         self.names = sort_numerically(list_message_nodes(database))
@@ -60,7 +61,7 @@ class RecordedTraffic:
         busiest = database.execute(
             "SELECT system FROM messages m JOIN channels c ON c.id = m.channel GROUP BY 1 ORDER BY COUNT(*) DESC"
         ).fetchone()
-        self.codec = next((codec for codec in codecs if busiest and codec.name == busiest["system"]), None)
+        self.codec = next((codec for codec in self._codecs if busiest and codec.name == busiest["system"]), None)
 
         # A capture has wall-clock times, and a run's database monotonic ones.
         self._wall_offset_ns = read_wall_offset_ns(database)

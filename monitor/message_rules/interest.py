@@ -24,6 +24,13 @@ def kinds_matched(match: Match) -> frozenset[str]:
     return _kinds_resulting_in(True, match)
 
 
+def kinds_read_whole(match: Match) -> frozenset[str]:
+    """Return the kinds of messages of which a condition needs more than a first segment is sure to have."""
+    if not fields_read(match) - FIRST_FIELDS:
+        return frozenset()
+    return kinds_matched(match) & KINDS_WITH_WRITES  # the others are small
+
+
 def _kinds_resulting_in(result: bool, match: Match) -> frozenset[str]:
     """Return the kinds of messages for which a condition can evaluate to ``result``, given suitable other fields."""
     if isinstance(match, KindIs):
@@ -121,8 +128,8 @@ class RuleInterest:
                 has_window = rule.after_ms or rule.for_ms is not None or rule.from_ms is not None
                 if not fields_read(rule.match) and not has_window:
                     always_complete |= kinds
-            elif fields_read(rule.match) - FIRST_FIELDS:  # it needs more than term, log term and index
-                complete |= kinds & KINDS_WITH_WRITES  # the others are small
+            else:
+                complete |= kinds_read_whole(rule.match)
         return cls(
             frozenset(matched),
             frozenset(complete),

@@ -7,8 +7,9 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
+from raftmon.monitor.message_rules.interest import kinds_read_whole
 from raftmon.monitor.raft.cluster_state import NewestLeader
 from raftmon.monitor.raft.message import LEADER_KINDS, MessageHead
 from raftmon.monitor.rules.conditions import ROLES, Links, Match, leaves
@@ -56,7 +57,7 @@ class Trigger:
     """A trigger, see ``parse_trigger``. ``kind`` is that of its row in ``TRIGGERS``.
 
     If it has a ``node``, it holds for many messages of this node. When armed again, it then fires only after a message
-    for which it did not hold.
+    for which it did not hold. Messages of the ``whole_kinds`` must be complete before it can decide.
     """
 
     text: str
@@ -66,27 +67,37 @@ class Trigger:
     nth: int = 1
     within_ns: int | None = None
     repeat: bool = False
+    whole_kinds: frozenset[str] = frozenset()
+
+
+class TriggerCondition(NamedTuple):
+    """The fields of a ``Trigger`` that depend on its kind."""
+
+    happens: Happens
+    node: str = ""
+    whole_kinds: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
 class TriggerWord:
     """One kind of trigger: its name, its syntax, and what it does.
 
-    ``parse(text, names)`` returns ``happens`` and ``node`` of a Trigger, or None if the text is of another kind. It
-    raises InputError.
+    ``parse(text, names)`` returns the condition, or None if the text is of another kind. It raises InputError.
     """
 
     kind: str
     form: str
     help: str
-    parse: Callable[[str, Sequence[str]], tuple[Happens, str] | None]
+    parse: Callable[[str, Sequence[str]], TriggerCondition | None]
 
 
-def _parse_leader_change(text: str, _names: Sequence[str]) -> tuple[Happens, str] | None:
-    return (lambda now, _first: "leader" in now.changed, "") if re.fullmatch(r"leader\s+changes", text) else None
+def _parse_leader_change(text: str, _names: Sequence[str]) -> TriggerCondition | None:
+    if not re.fullmatch(r"leader\s+changes", text):
+        return None
+    return TriggerCondition(lambda now, _first: "leader" in now.changed)
 
 
-def _parse_catching_up(text: str, names: Sequence[str]) -> tuple[Happens, str] | None:
+def _parse_catching_up(text: str, names: Sequence[str]) -> TriggerCondition | None:
     """Parse ``n3 is catching up [by 100]`` into a condition and its node. None for any other text."""
     match = _BEHIND.fullmatch(text)
     if match is None:
@@ -104,11 +115,11 @@ def _parse_catching_up(text: str, names: Sequence[str]) -> tuple[Happens, str] |
         is_being_sent_to = occasion.now_ns - occasion.sent_ns.get(node, -_RECENTLY_SENT_NS) < _RECENTLY_SENT_NS
         return lag > max_lag and is_being_sent_to
 
-    return happens, node
+    return TriggerCondition(happens, node)
 
 
-def _parse_term(text: str, _names: Sequence[str]) -> tuple[Happens, str] | None:
-    """Parse ``term > 5`` into a condition and an empty node. None for any other text."""
+def _parse_term(text: str, _names: Sequence[str]) -> TriggerCondition | None:
+    """Parse ``term > 5`` into a condition. None for any other text."""
     match = _TERM.fullmatch(text)
     if match is None:
         return None
@@ -120,7 +131,7 @@ def _parse_term(text: str, _names: Sequence[str]) -> tuple[Happens, str] | None:
         # A term that was reached before the trigger was armed counts once, with the next message.
         return ("term" in occasion.changed or first) and occasion.term >= min_term
 
-    return happens, ""
+    return TriggerCondition(happens)
 
 
 def message_seen(match: Match) -> Happens:
@@ -135,8 +146,8 @@ def message_seen(match: Match) -> Happens:
     return happens
 
 
-def _parse_message(text: str, names: Sequence[str]) -> tuple[Happens, str]:
-    """Parse a filter such as ``MsgSnap -> n3`` into a condition and an empty node. Raises InputError."""
+def _parse_message(text: str, names: Sequence[str]) -> TriggerCondition:
+    """Parse a filter such as ``MsgSnap -> n3`` into a condition. Raises InputError."""
     try:
         match = parse_match(text, list(names))
         if match.stage != "message":
@@ -155,7 +166,7 @@ def _parse_message(text: str, names: Sequence[str]) -> tuple[Happens, str]:
             f"the trigger {text!r} cannot be read: write a message such as MsgSnap -> n3, leader changes, term > 5 or "
             f"n3 is catching up\n{error}"
         ) from error
-    return message_seen(match), ""
+    return TriggerCondition(message_seen(match), whole_kinds=kinds_read_whole(match))
 
 
 TRIGGERS: tuple[TriggerWord, ...] = (
@@ -207,8 +218,8 @@ def parse_trigger(text: str, names: Sequence[str]) -> Trigger:
     for row in TRIGGERS:
         parsed = row.parse(rest, names)
         if parsed is not None:
-            happens, node = parsed
-            return Trigger(text, row.kind, happens, node, nth, within_ns, repeat)
+            happens, node, whole_kinds = parsed
+            return Trigger(text, row.kind, happens, node, nth, within_ns, repeat, whole_kinds)
     raise AssertionError("the last kind of trigger accepts every text, or raises InputError")
 
 
@@ -325,6 +336,10 @@ class TriggerWatch:
     def waiting(self) -> bool:
         """Whether any trigger waits."""
         return bool(self._waiting)
+
+    def needs_whole(self, kind: str) -> bool:
+        """Whether a waiting trigger asks for more of such a message than its beginning."""
+        return any(kind in armed.trigger.whole_kinds for armed in self._waiting)
 
     def arm(self, trigger: Trigger, now_ns: int, on_fire: Callable[[ArmedTrigger], None] | None = None) -> ArmedTrigger:
         """Arm a trigger. Raises InputError if too many are already waiting."""

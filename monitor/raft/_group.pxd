@@ -12,7 +12,7 @@ cdef class Group:
     cdef public dict commit_indexes, links, stored_terms, last_term_led, last_leader_term_seen, pre_votes_requested
     cdef public dict pre_votes_granted, highest_index_sent, highest_acks, match_indexes, dropped_match_indexes
     cdef public dict last_acked_entries, candidate_log_ends, last_overwriting_term, conflicts, read_requests
-    cdef public dict first_heartbeats, confirmed_heartbeats, newest_streams
+    cdef public dict first_heartbeats, confirmed_heartbeats, newest_streams, delivered
     cdef public set nodes, transfer_targets
     cdef public object commit_index, highest_term, highest_pre_vote_term
     cdef public long long message_count
@@ -20,6 +20,7 @@ cdef class Group:
     cdef public CheckedAppend last_checked_append
 
     cpdef add_link(self, source, target, Channel channel)
+    cpdef get_delivered(self, node)
     @cython.locals(candidacy=Candidacy)
     cpdef leader_of(self, term)
     cpdef bint is_from_deposed_leader(self, RaftMessage message, source) except -1

@@ -1,4 +1,4 @@
-"""All checks of recorded messages: the tracker, the invariants, and the rules on single nodes."""
+"""All checks of recorded messages: the tracker, the invariants, and the properties of single nodes."""
 
 from __future__ import annotations
 
@@ -23,41 +23,41 @@ _MIN_REPORTED_S = 0.1
 
 
 def describe_unchecked_rules(found: Mapping[str, Any], first_ns: int) -> str:
-    """Say how many rules went unchecked, and why. ``found`` is ``not_asked``, ``first_ns`` the first message's time."""
+    """Say how many properties went unchecked, and why, from ``not_asked`` and the first message's time."""
     seconds = max(0, found["since_ns"] - first_ns) / 1e9
     until = f"only checked in the first {seconds:.1f} s" if seconds >= _MIN_REPORTED_S else "not checked"
-    return f"{len(found['rules'])} of {len(RULES)} per-node rules were {until}: {found['why']}"
+    return f"{len(found['rules'])} of {len(RULES)} per-node properties were {until}: {found['why']}"
 
 
 def list_never_at_stake(summary: Mapping[str, Any]) -> list[str]:
-    """Return the invariants and rules that apply to the recorded system, and that no node had an occasion to break.
+    """Return the properties that apply to the recorded system, and that no node had an occasion to break.
 
     ``summary`` is that of ``MessageChecks``, or a recording's metadata. Empty if the recording has no such counts.
     """
     conformance = summary.get("conformance") or {}
 
-    # A rule is not checked if the recording has gaps, or if the codec is unsure of a field that the rule needs.
+    # A property is not checked if the recording has gaps, or if the codec is unsure of a field that it needs.
     skipped_for_gaps = (conformance.get("not_asked") or {}).get("rules", ())
     unchecked = {*skipped_for_gaps, *list_doubted(summary)}
     return [name for name, count in count_occasions(summary).items() if count == 0 and name not in unchecked]
 
 
 def count_occasions(summary: Mapping[str, Any]) -> dict[str, int]:
-    """Return how often a node could have broken each invariant and rule that applies to the recorded system."""
+    """Return how often a node could have broken each property that applies to the recorded system."""
     results = {**(summary.get("invariants") or {}), **(summary.get("conformance") or {}).get("rules", {})}
     return {name: result["at_stake"] for name, result in results.items() if result.get("at_stake") is not None}
 
 
 def describe_coverage(summary: Mapping[str, Any]) -> list[str]:
-    """Return clauses about the rules that could not be checked on a recording."""
-    # A rule is excused if raftmon itself forged or changed a message on which it relies.
+    """Return clauses about the properties that could not be checked on a recording."""
+    # A property is excused if raftmon itself forged or changed a message on which it relies.
     excused = (summary.get("conformance") or {}).get("excused", {})
     clauses = [f"{rule} was not checked after {reason}" for rule, reason in excused.items()]
     return [*clauses, *describe_left_out(summary), *describe_doubts(summary)]
 
 
 def describe_left_out(summary: Mapping[str, Any]) -> list[str]:
-    """Return one clause for each premise that was in doubt, with the rules or kinds of messages that it concerns."""
+    """Return one clause for each premise in doubt, with the properties or kinds of messages that it concerns."""
     subjects: dict[str, list[str]] = {}
     for subject, where in (summary.get("conformance") or {}).get("left_out", {}).items():
         subjects.setdefault(where, []).append(subject)
@@ -89,7 +89,7 @@ class MessageChecks:
     def feed(
         self, message: RaftMessage, treatment: Treatment | None, delivered: bool | None
     ) -> tuple[Sequence[ClusterChange], Sequence[Violation]]:
-        """Return the changes in the cluster that a message shows, and the rules of Raft that it violates.
+        """Return the changes in the cluster that a message shows, and the properties of Raft that it violates.
 
         ``treatment`` is what the monitor did to it. ``delivered`` is whether it arrived, or
         None if that is unknown.
@@ -100,13 +100,13 @@ class MessageChecks:
         return changes, self.conformance.feed(message, treatment)
 
     def summary(self) -> dict[str, Any]:
-        """Return for each invariant and rule how often it was checked and violated, and what it cannot detect.
+        """Return for each property how often it was checked and violated, and what it cannot detect.
 
-        ``at_stake`` counts the occasions to violate it. It is None if the rule does not apply to the system.
+        ``at_stake`` counts the occasions to violate it. It is None if the property does not apply to the system.
         """
         checker = self.conformance
 
-        # The rules in WHOLE_RECORD are not checked from the first gap in the recording on.
+        # The properties in WHOLE_RECORD are not checked from the first gap in the recording on.
         since_ns, why = checker.missing or (0, "")
         why = why or "the sender or receiver of a message is unknown"
         not_asked = {"rules": list(WHOLE_RECORD), "since_ns": since_ns, "why": why}
@@ -132,7 +132,7 @@ class MessageChecks:
                 "complete": checker.complete,
                 "not_asked": None if checker.complete else not_asked,
                 "deviations": checker.deviations,
-                "excused": checker.tampering.excused,
+                "excused": checker.tampering.exempted,
                 "left_out": checker.left_out,
                 "unproven": sorted(checker.unproven),
                 "rules": rules,

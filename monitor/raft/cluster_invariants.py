@@ -1,4 +1,4 @@
-"""Each invariant of a whole cluster as one record. conformance/rules.py has the rules of a single node."""
+"""Each invariant of a whole cluster as one record. conformance/rules.py has the properties of a single node."""
 
 from __future__ import annotations
 

@@ -84,7 +84,7 @@ def _split_units(codec: Codec, content: bytearray) -> list[bytes]:
         if size is None or size > len(rest):
             break
         if size <= 0:
-            raise Malformed(f"behind {offset:,} bytes stands a unit of {size} bytes")
+            raise Malformed(f"after {offset:,} bytes comes a unit of {size} bytes")
 
         units.append(bytes(rest[:size]))
         offset += size

@@ -14,8 +14,15 @@ from typing import Any, Literal
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.tcp_table import ByteBudget, Consumer, Flow, StreamTable
 from raftmon.monitor.packets.tls_share import begins_tls_record
-from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, MIN_SNIFFED, Codec, PairTaps, TapCounters, guess
-from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.codecs.base import (
+    MAX_SNIFFED,
+    MIN_SNIFFED,
+    Codec,
+    PairTaps,
+    TapCounters,
+    guess,
+    load_built_in,
+)
 from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.group_finder import CLUES, CONNECTION, GroupFinder
 from raftmon.monitor.raft.message import Channel, RaftMessage
@@ -88,7 +95,7 @@ class Decoder:
         *,
         max_bytes: int = 64 << 20,
         ports: Collection[int] | None = None,
-        codecs: Sequence[Codec] = BUILT_IN,
+        codecs: Sequence[Codec] | None = None,
         forgiving: bool = False,
     ) -> None:
         # Codecs keep the directory, which must not keep the decoder alive.
@@ -114,7 +121,8 @@ class Decoder:
         self._joined = False  # whether the capture lacks the beginning of a connection
         self._lacks_last_bytes = False  # of a connection
         self._next_channel = 1
-        self.codecs = tuple(codecs)
+        codecs = load_built_in() if codecs is None else tuple(codecs)
+        self.codecs = codecs
         self._clusters: dict[str, str] = {}  # system -> the first cluster of it
         self._codec_by_name = {codec.name: codec for codec in codecs}
         self._taps: dict[str, PairTaps] = {}  # codec's name -> factory of a connection's two parsers

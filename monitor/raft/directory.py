@@ -3,7 +3,7 @@
 A node can have several addresses: the one at which it is reached, and the one that its peers know (behind a NAT, or
 behind raftmon's presented addresses). Every address in a message is resolved here, so that one node is one party.
 
-Raft's rules depend on the data on a node's disk. An empty member that replaces another one has its name and address,
+Raft's properties depend on a node's stored data. An empty member that replaces another one has its name and address,
 but made none of its promises. The same applies to a node whose data was modified. Before a node is accused of having
 forgotten something, ``Incarnations`` is asked whether it was still the same node.
 """

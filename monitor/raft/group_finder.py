@@ -2,7 +2,7 @@
 
 A clue names groups if a node keeps getting the messages of leaders under two of its values in turn, and each value has
 its own election or its own entries. A clue is ruled out if an election or a log under one value continues under
-another, as with a port per peer or per kind of message. No rule of Raft takes part in this decision.
+another, as with a port per peer or per kind of message. No property of Raft takes part in this decision.
 
 Groups without any clue cannot be told apart. ``_Interleaving`` notices them, so that their messages accuse no node.
 """
@@ -284,7 +284,7 @@ class GroupFinder:
             self._doubt_unnamed_groups(group)
 
     def _doubt_unnamed_groups(self, group: str) -> None:
-        """Leave all rules undecided, unless the doubt about a clue does that with better advice."""
+        """Leave all properties undecided, unless the doubt about a clue does that with better advice."""
         if not any((group, clue) in self._inferences.doubts for clue in self._clue_names):
             reason = "the messages seem to be of several Raft groups, and nothing in them names their group"
             self._inferences.doubt(ALL_RULES, reason, _SEND_GROUP, subject=(group, _UNNAMED))
@@ -307,7 +307,7 @@ class GroupFinder:
                 self._learn(message, clues)
 
     def _update_doubt(self, group: str, clue: str, evidence: _Evidence) -> None:
-        """Leave all rules undecided while the messages of one group look like those of several."""
+        """Leave all properties undecided while the messages of one group look like those of several."""
         # A name such as range_id is reason enough, because idle groups may send no heartbeats.
         has_groups = MAY_BE_GROUP.search(clue) and evidence.has_separate_elections
         is_in_doubt = bool(evidence.rivals or has_groups) and not evidence.is_ruled_out

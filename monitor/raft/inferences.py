@@ -1,4 +1,4 @@
-"""What a codec inferred about a protocol, and the rules that cannot be checked because it is in doubt."""
+"""What a codec inferred about a protocol, and the properties that cannot be checked because it is in doubt."""
 
 from __future__ import annotations
 
@@ -84,18 +84,18 @@ class Inferences:
             known.append(fact[:_MAX_TEXT])
 
     def doubt(self, rules: Iterable[str], reason: str, advice: str = "", *, subject: Hashable = None) -> None:
-        """Exclude rules from the checks of the whole recording. ``subject`` is for ``withdraw``."""
+        """Exclude properties from the checks of the whole recording. ``subject`` is for ``withdraw``."""
         key = subject or reason
         if key in self.doubts:
             return
         distinct = tuple(dict.fromkeys(rules))
-        # The limit only drops doubts that would exclude no further rule.
+        # The limit only drops doubts that would exclude no further property.
         if len(self.doubts) < _MAX_DOUBTS or any(not self.is_doubted(rule) for rule in distinct):
             self.doubts[key] = Doubt(distinct, reason[:_MAX_TEXT], advice[:_MAX_TEXT])
             self.revision += 1
 
     def widen_doubt(self, rules: Iterable[str], reason: str, advice: str, *, subject: Hashable) -> None:
-        """Add a doubt, or add rules to the one with this subject and replace its texts."""
+        """Add a doubt, or add properties to the one with this subject and replace its texts."""
         known = self.doubts.get(subject, Doubt((), "", ""))
         is_reworded = (known.reason, known.advice) != (reason[:_MAX_TEXT], advice[:_MAX_TEXT])
         if is_reworded or not set(rules) <= set(known.rules):
@@ -108,7 +108,7 @@ class Inferences:
             self.revision += 1
 
     def is_doubted(self, rule: str) -> bool:
-        """Whether a rule is excluded from the checks."""
+        """Whether a property is excluded from the checks."""
         return any(rule in doubt.rules for doubt in self.doubts.values())
 
     def to_meta(self) -> dict[str, Any]:
@@ -135,7 +135,7 @@ def list_corrections(meta: Mapping[str, Any]) -> list[str]:
 
 
 def list_doubted(meta: Mapping[str, Any]) -> set[str]:
-    """Return the rules that were not checked, according to a recording's metadata."""
+    """Return the properties that were not checked, according to a recording's metadata."""
     return {rule for doubt in meta.get("doubts", ()) for rule in doubt["rules"]}
 
 
@@ -144,6 +144,6 @@ def describe_doubts(meta: Mapping[str, Any]) -> list[str]:
     clauses = []
     for doubt in meta.get("doubts", ()):
         rules = doubt["rules"]
-        subject = ", ".join(rules) if len(rules) <= _RULES_NAMED else f"{len(rules)} rules"
+        subject = ", ".join(rules) if len(rules) <= _RULES_NAMED else f"{len(rules)} properties"
         clauses.append(f"{subject} were not checked, because {doubt['reason']}")
     return clauses

@@ -1,4 +1,4 @@
-"""The record that describes an invariant or a rule of Raft."""
+"""The record that describes a property of Raft, which may be an invariant of the cluster."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ class Part(enum.Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    """All that raftmon knows about an invariant or a rule, except its check. No field has a default.
+    """All that raftmon knows about a property, except its check. No field has a default.
 
     - ``statement``: what must hold.
     - ``unseen``: what the check cannot detect.
     - ``applies``: whether a system has the features that the check needs.
-    - ``occasion``: when the rule is at stake, which ``Stakes`` must count. None if that is whenever it is checked.
+    - ``occasion``: when the property is at stake, which ``Stakes`` must count. None if that is whenever it is checked.
     - ``needs_whole_record``: the check concludes from a message that was *not* sent, so a gap in the recording ends it.
     - ``needs_same_disk``: the check holds a node to what its first witness shows, which a new disk makes it forget.
-    - ``relies_on_parts``: the rule is not checked if the codec is unsure of one of these.
+    - ``relies_on_parts``: the property is not checked if the codec is unsure of one of these.
     - ``relies_on_content``: kinds of messages. After a forged or rewritten one, a correct node may seem to break it.
     - ``relies_on_loss``: the same for a message that was recorded as dropped, and delivered later.
     """
@@ -52,5 +52,5 @@ class Rule:
 
 
 def always(_variant: Variant, _channel: Channel) -> bool:
-    """``Rule.applies`` of a rule that holds in every system."""
+    """``Rule.applies`` of a property that holds in every system."""
     return True

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Variant:
-    """How one system implements Raft. With the defaults, the fewest rules are checked.
+    """How one system implements Raft. With the defaults, the fewest properties are checked.
 
     - ``acks_match``: the response to an accepted append has the append's term, and the index up to which the logs
       agree.
@@ -22,8 +22,8 @@ class Variant:
     - ``sends_connected``: the channels for which a node queues no messages while they are disconnected.
     - ``change_types``: types of entries that change the membership, if ``changes_typed`` is False. After such a change,
       the number of voters is unknown until the next election.
-    - ``is_raft``: False for another protocol, for which no rule is checked.
-    - ``not_asked``: a sentence about rules that are not checked because of the protocol's design. It is reported once
+    - ``is_raft``: False for another protocol, for which no property is checked.
+    - ``not_asked``: a sentence about properties that the protocol's design leaves unchecked. It is reported once
       per recording, and is not a violation.
     - ``in_sync``: a named Raft group commits an entry of any term once all in-sync nodes have it, as in Kafka.
     - ``asks_voters``: a candidate asks only voters, and the voters change only by entries that ``changes_typed`` or
@@ -39,6 +39,7 @@ class Variant:
       (Flexible Paxos).
     - ``restores_by_snapshot``: a leader that restores a backup sends it as a snapshot beyond the end of its log.
     - ``removes_entries``: a named group deletes old entries without a snapshot, so a follower may never get them.
+    - ``shows_snapshots``: the codec reports every snapshot that a node receives as a MsgSnap.
     """
 
     acks_match: bool = False
@@ -62,3 +63,4 @@ class Variant:
     commits_with_half: bool = False
     restores_by_snapshot: bool = False
     removes_entries: bool = False
+    shows_snapshots: bool = False

@@ -21,7 +21,7 @@ from raftmon.monitor import cpu
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.fidelity import RECORDER, Heartbeats, Pulse
 from raftmon.monitor.packets.addresses import AddressBook
-from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
+from raftmon.monitor.raft.codecs.table import codec_of, codecs_for
 from raftmon.monitor.recorder.allocator import keep_freed_memory
 from raftmon.monitor.recorder.leader_board import BoardWriter
 from raftmon.monitor.recorder.pipe import GO
@@ -159,7 +159,7 @@ def main(argv: Sequence[str]) -> int:
 
     try:
         config = MonitorConfig.from_json(Path(argv[0]).read_bytes(), argv[0])
-        codec = codec_of(config.decode, all_codecs(config.codecs))
+        codec = codec_of(config.decode, codecs_for(config.only_system, config.codecs))
         links = config.links()
         scan = by_name(codec.heads)(len(links)) if codec is not None and codec.heads else None
         board = None

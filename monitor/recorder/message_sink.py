@@ -18,7 +18,7 @@ from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.monitor.raft.checks import MessageChecks
 from raftmon.monitor.raft.codecs.base import Codec
-from raftmon.monitor.raft.codecs.table import BUILT_IN, variants_of
+from raftmon.monitor.raft.codecs.table import variants_of
 from raftmon.monitor.raft.conformance.rules import SENT_ALL
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.reading import open_messages
@@ -90,7 +90,7 @@ class MessageRecord:
         *,
         live: bool,
         ports: Collection[int] | None = None,
-        codecs: Sequence[Codec] = BUILT_IN,
+        codecs: Sequence[Codec] | None = None,
         run_notes: RunNotes | None = None,
         is_foreign: bool = False,
         **meta: Any,
@@ -341,7 +341,7 @@ class MessageRecord:
             self.store.path, directory.renamed, directory.incarnations, conformance.upholds_unsent
         )
         conformance.checked[SENT_ALL] = check_count
-        if violations and conformance.tampering.excuses(SENT_ALL, self.decoder.now_ns):
+        if violations and conformance.tampering.exempts(SENT_ALL, self.decoder.now_ns):
             return  # raftmon itself forged or changed messages
 
         conformance.violations += violations
@@ -364,7 +364,7 @@ class MessageSink:
         names: Mapping[str, str] | None = None,
         *,
         wall_offset_ns: int = 0,
-        codecs: Sequence[Codec] = BUILT_IN,
+        codecs: Sequence[Codec] | None = None,
         clock_ns: Callable[[], int] = time.monotonic_ns,
         skipped_hosts: Collection[str] = (),
         is_foreign: bool = False,
@@ -427,7 +427,7 @@ def decode_capture(
     names: Mapping[str, str] | None = None,
     *,
     ports: Collection[int] | None = None,
-    codecs: Sequence[Codec] = BUILT_IN,
+    codecs: Sequence[Codec] | None = None,
     notes: CaptureNotes | None = None,
     is_enough: Callable[[Path], bool] | None = None,
 ) -> dict[str, Any]:

@@ -38,7 +38,7 @@ def finish_bound_s(folder: Path) -> float:
 
 
 class RecorderProcess:
-    """The recorder's process, its pipe, and its last report (``said``). It updates ``beats`` while it records.
+    """The recorder's process, its pipe, and its last report (``last_report``). It updates ``beats`` while it records.
 
     The process opens no file before ``begin``, so it can start at the same time as the monitor.
     """
@@ -59,7 +59,7 @@ class RecorderProcess:
         os.close(reader)
 
         self.backlog = PipeBacklog(writer, backlog_bytes, lambda: cpu.boost(self.pid))
-        self.said: dict[str, Any] = {}  # the recorder's last report
+        self.last_report: dict[str, Any] = {}  # the recorder's last report
         self._first_report = threading.Event()
         self._listener = threading.Thread(target=self._listen, name="recorder-report", daemon=True)
         self._listener.start()
@@ -70,10 +70,10 @@ class RecorderProcess:
         return self._process.pid
 
     def _listen(self) -> None:
-        """Read the recorder's reports until it ends, and keep the last one in ``said``."""
+        """Read the recorder's reports until it ends, and keep the last one in ``last_report``."""
         assert self._process.stdout is not None
         for line in self._process.stdout:
-            self.said = orjson.loads(line)
+            self.last_report = orjson.loads(line)
             self._first_report.set()
         self._first_report.set()  # the recorder has ended: stop waiting for it
 
@@ -88,7 +88,7 @@ class RecorderProcess:
 
     def wait_until_started(self) -> None:
         """Wait until the recorder accepts packets. Raises RaftmonError if it ended, or does not start in time."""
-        if not self._first_report.wait(_START_S) or not self.said:
+        if not self._first_report.wait(_START_S) or not self.last_report:
             raise RaftmonError("the recorder did not start; its message is above, or in the run's monitor.log")
 
     def finish(self) -> None:

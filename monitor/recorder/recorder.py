@@ -19,7 +19,7 @@ from raftmon.monitor.fidelity import Histogram
 from raftmon.monitor.packets.addresses import AddressBook
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.codecs.base import asked_first
-from raftmon.monitor.raft.codecs.table import all_codecs
+from raftmon.monitor.raft.codecs.table import codecs_for
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.recorder.leader_board import BoardWriter, HeadScan
 from raftmon.monitor.recorder.message_sink import MessageSink
@@ -90,7 +90,7 @@ def default_sink(config: MonitorConfig) -> MessageSink | None:
         wall_offset_ns=config.wall_offset_ns,
         # Clients send no Raft messages. Their TLS and the gaps in their packets would count as those of nodes.
         skipped_hosts=find_client_hosts(config),
-        codecs=asked_first(config.decode, all_codecs(config.codecs)),
+        codecs=asked_first(config.decode, codecs_for(config.only_system, config.codecs)),
         is_foreign=config.mode == "attach",
     )
 

@@ -83,7 +83,8 @@ class MessageView:
 
     An assignment such as ``view.commit = 0`` rewrites the message.
 
-    - ``term``, ``index``, ``log_term``: None in etcd's empty appends, until a rule added mid-run has seen an entry
+    - ``term``, ``index``, ``log_term``: None if unknown. etcd leaves them out of an empty append, so
+      a rule that is added during a run knows them only after the link's next entry
     - ``kind``: raftpb's name, such as ``MsgApp``
     - ``entries``: the number of entries. ``logged`` has their operations, and ``operations`` the operations' names
     - ``keys``, ``values``: the keys and values of the operations that have a key, in the same order

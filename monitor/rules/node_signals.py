@@ -110,6 +110,7 @@ class NodeSignals:
         self._untaken: deque[NodeAct] = deque(maxlen=MAX_UNTAKEN_ACTS)
         self._standing: dict[str, NodeAct] = {}
         self._to_start: set[str] = set()
+        self._kept_paused: set[str] = set()
         self._series: dict[tuple[str, str, str], tuple[NodeAct, NodeAct]] = {}  # the first and the last of equal acts
         # Whoever sees a node die must find the signal here. Only packets that cause a signal take this lock.
         self._lock = threading.RLock()
@@ -149,6 +150,14 @@ class NodeSignals:
             self._pidfds[node] = pidfd
             self._pids[node] = pid
 
+    def keep_paused(self, node: str, *, on: bool) -> None:
+        """Note whether the program that started a node keeps it paused, even after a rule's pause has ended."""
+        with self._lock:
+            if on:
+                self._kept_paused.add(node)
+            else:
+                self._kept_paused.discard(node)
+
     def take_acts(self) -> ActBatch:
         """Hand the next signals over to the program that started the nodes."""
         with self._lock:
@@ -159,7 +168,8 @@ class NodeSignals:
     def request_start(self, node: str | None = None) -> list[str]:
         """Bring back a node that a rule has killed or paused, or all such nodes, and return their names.
 
-        A paused node resumes at once. For a killed one, a new process is requested. Raises InputError for other nodes.
+        A paused node resumes at once, unless it is kept paused. For a killed one, a new process is requested. Raises
+        InputError for other nodes.
         """
         with self._lock:
             halted = sort_numerically(name for name, act in self._standing.items() if act.what != "resumed")
@@ -171,7 +181,7 @@ class NodeSignals:
             requested = halted if node is None else [node]
             for name in requested:
                 if self._standing[name].what == "paused":
-                    self._resume(name, self._pids[name], self._standing[name].rule)
+                    self._end_pause(name, self._pids[name], self._standing[name].rule)
                 else:
                     self._to_start.add(name)
             return requested
@@ -207,7 +217,7 @@ class NodeSignals:
             self._report(NodeAct(node, "killed" if kills else "paused", rule, caused_ns, done_ns, peers))
 
         if isinstance(action, Pause) and action.ms is not None:
-            timer = threading.Timer(action.ms / 1000, self._resume, (node, self._pids[node], rule))
+            timer = threading.Timer(action.ms / 1000, self._end_pause, (node, self._pids[node], rule))
             timer.daemon = True
             timer.start()
         return True
@@ -259,6 +269,14 @@ class NodeSignals:
         for pidfd in self._pidfds.values():
             os.close(pidfd)
         self._pidfds.clear()
+
+    def _end_pause(self, node: str, pid: int, rule: str) -> None:
+        """End a rule's pause. If the node is kept paused, it only ceases to be ``standing``, and gets no signal."""
+        with self._lock:
+            if node not in self._kept_paused:
+                self._resume(node, pid, rule)
+            elif self._pids.get(node) == pid and node in self._standing and self._standing[node].what == "paused":
+                del self._standing[node]
 
     def _resume(self, node: str, pid: int, rule: str) -> None:
         with self._lock:

@@ -1,6 +1,6 @@
-"""Decides which of the user's rules never began or met nothing, and finds the likely reason.
+"""Decides which of the user's rules never began or had no effect, and finds the likely reason.
 
-A rule has met something once its condition has matched, also if its code only watched, or its share spared every match.
+A rule has had an effect once its condition has matched, also if its code only watched, or its share spared every match.
 A cut that was in force has acted, even on an idle link. An ``optional`` rule need not meet anything.
 """
 
@@ -49,7 +49,7 @@ class RuleLedger:
         effective: Collection[str],
         now_ns: int,
     ) -> dict[str, str]:
-        """Return by name a clause that follows "rule NAME", for each rule that has met nothing so far.
+        """Return by name a clause that follows "rule NAME", for each rule that has had no effect so far.
 
         ``waiting`` has the event for which each rule waits that is not in force. ``effective`` names the rules that
         have replayed a message or signalled a node, which a hook can do without any match.
@@ -79,7 +79,7 @@ def _strip_hook(name: str) -> str:
 
 
 def _describe_unmet(tally: RuleCounters, clock: RunClock, link_packets: Mapping[Link, int], now_ns: int) -> str:
-    """Return why a rule has met nothing, or an empty text if it has met something."""
+    """Return why a rule has had no effect, or an empty text if it has had one."""
     rule = tally.rule
     counts = tally.sums()
     if counts["packets"] or counts["hits"] or tally.unable:

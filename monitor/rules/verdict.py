@@ -34,11 +34,13 @@ class Verdict:
     when it has ended or was abandoned. Without copies, the packet is dropped immediately. To hold or drop later packets
     too, a rule returns the same Task until ``task.ended``.
 
-    The monitor sets the last five fields itself. ``steps`` is the monitor's own description of what your function's
-    verdict does. Checks rely on ``steps``, never on your ``comment``. ``later`` is like ``inject``, but holds the
-    packets that message rules derive from a held packet. ``absorbed`` means that the packet was meant for the monitor.
-    ``waits`` means that it waits for the rest of a message, and takes the function that ends this wait.
-    ``packet_rules`` names the packet rules that acted, as the recording shows them.
+    The monitor sets these fields itself:
+
+    - ``steps``: its own description of what a function's verdict does. Checks rely on it, never on ``comment``
+    - ``later``: like ``inject``, but with the packets that message rules derive from a held packet
+    - ``absorbed``: whether the packet was meant for the monitor
+    - ``waits``: set if the packet waits for the rest of a message. It takes the function that ends this wait
+    - ``packet_rules``: the packet rules that acted, as the recording shows them
     """
 
     copies: tuple[Copy, ...]

@@ -57,17 +57,17 @@ class Watchdog:
                 time.sleep(0)
 
     def _watch(self) -> None:
-        excused_ns = 0  # the time before this does not count
+        exempt_ns = 0  # the time before this does not count
         while not self._ended.wait(_CHECK_S):
             entered_ns = self._entered_ns
             if entered_ns is None:
                 continue
             now_ns = self._clock_ns()
             if _is_importing_scapy(self._thread_id):
-                excused_ns = now_ns
-            elif now_ns - max(entered_ns, excused_ns) >= self.limit_s * 1e9:
+                exempt_ns = now_ns
+            elif now_ns - max(entered_ns, exempt_ns) >= self.limit_s * 1e9:
                 self._interrupt(entered_ns)
-                excused_ns = now_ns  # code that catches the exception gets another one after the limit
+                exempt_ns = now_ns  # code that catches the exception gets another one after the limit
 
     def _interrupt(self, entered_ns: int) -> None:
         """Raise UserCodeHung in the call that began at this time, unless it has just returned."""

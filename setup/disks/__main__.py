@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import io
 import logging
-import signal
 import sys
 import threading
 import time
@@ -17,13 +16,13 @@ from random import Random
 from typing import Any
 
 import mfusepy
+import msgspec
 import orjson
 
 from raftmon.setup.disks.disk import DiskBehaviour, Injector
 from raftmon.setup.disks.filesystem import DiskFilesystem
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
-from raftmon.setup.process.signals import is_pending
 
 _COMMIT_S = 30.0
 _ENDED_BY_SIGNAL = 8  # what fuse_main returns when SIGTERM ended its loop (fuse.h, "fuse_main_real")
@@ -33,7 +32,7 @@ def _answer(filesystem: DiskFilesystem, injector: Injector, random: Random, requ
     """Execute a request of the driver: cut the power, change the disk's delays and errors, or report its usage."""
     match request.pop("op", None):
         case "cut":
-            return filesystem.cut(CutShare(float(request.get("keep", 0)), float(request.get("torn", 0))), random)
+            return filesystem.cut(msgspec.convert(request, CutShare), random)
         case "behave":
             return injector.set(DiskBehaviour(**request))
         case "inject":
@@ -60,17 +59,17 @@ def _serve(filesystem: DiskFilesystem, injector: Injector, random: Random) -> No
         sys.stdout.flush()
 
 
-def _is_caller_killed() -> bool:
-    """Whether the thread whose call this thread serves has got SIGKILL."""
+def _get_caller() -> int:
+    """Return the id of the thread whose call this thread serves."""
     _, _, thread_id = mfusepy.fuse_get_context()
-    return is_pending(thread_id, signal.SIGKILL)
+    return int(thread_id)
 
 
 def _commit(filesystem: DiskFilesystem) -> None:
     """A journal is committed now and then without a sync, on ext4 every 5 s; what was removed takes room until then."""
     while True:
         time.sleep(_COMMIT_S)
-        filesystem.commit()
+        filesystem.settle()
 
 
 def main(argv: list[str]) -> int:
@@ -79,11 +78,11 @@ def main(argv: list[str]) -> int:
     logging.basicConfig(level=logging.ERROR)
     random = Random(config["seed"])
     injector = Injector(Random(f"{config['seed']} behaviour"))
-    filesystem = DiskFilesystem(Path(config["backing"]), injector, is_caller_killed=_is_caller_killed)
+    filesystem = DiskFilesystem(Path(config["backing"]), injector, get_caller=_get_caller)
     mount = config["mount"]
     threading.Thread(target=_serve, args=(filesystem, injector, random), daemon=True).start()
     threading.Thread(target=_commit, args=(filesystem,), daemon=True).start()
-    options = {"attr_timeout": 0, "entry_timeout": 0, "negative_timeout": 0, "hard_remove": True, "max_threads": 8}
+    options = {"attr_timeout": 0, "entry_timeout": 0, "negative_timeout": 0, "max_threads": 8}
     try:
         mfusepy.FUSE(filesystem, mount, foreground=True, fsname="raftmon-disk", **options)
     except RuntimeError as error:

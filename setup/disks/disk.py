@@ -222,8 +222,7 @@ class NodeDisk:
 
     def cut(self, how: CutShare | None = None) -> dict[str, Any]:
         """Discard everything that was not synced. The node must be dead. Return the lost ``files`` and ``entries``."""
-        chosen = how or CutShare()
-        return self._request({"op": "cut", "keep": chosen.keep, "torn": chosen.torn})
+        return self._request({"op": "cut", **asdict(how or CutShare())})
 
     def behave(self, behaviour: DiskBehaviour) -> None:
         """Replace the disk's behaviour, and heal its faults. Calls that an earlier ``behave`` delays go on waiting."""

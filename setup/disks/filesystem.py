@@ -11,6 +11,7 @@ import contextlib
 import errno
 import fcntl
 import os
+import signal
 import stat
 import threading
 from collections.abc import Callable
@@ -21,7 +22,9 @@ from typing import Any
 import mfusepy
 
 from raftmon.setup.disks.disk import Injector
+from raftmon.setup.disks.hidden import HiddenFiles, is_hidden
 from raftmon.setup.disks.pages import GRAVEYARD, CutShare, DirtyFile, EntryJournal
+from raftmon.setup.process.signals import is_pending
 
 MAX_HELD_BYTES = 512 << 20
 """Maximum memory for overwritten, unsynced data. Beyond it, the largest file is synced, as a kernel would do."""
@@ -88,13 +91,18 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
     use_ns = True
 
     def __init__(
-        self, backing: Path, injector: Injector, *, is_caller_killed: Callable[[], bool] = lambda: False
+        self,
+        backing: Path,
+        injector: Injector,
+        *,
+        get_caller: Callable[[], int] = threading.get_native_id,
     ) -> None:
         self._backing = backing
         self._lock = threading.RLock()  # the tree, the tables
         self._journal = EntryJournal(backing / GRAVEYARD)
         self._injector = injector
-        self._is_caller_killed = is_caller_killed
+        self._get_caller = get_caller  # the id of the thread whose call is being served
+        self._hidden = HiddenFiles(backing / GRAVEYARD, self._journal, get_caller)
         self._files: dict[int, OpenFile] = {}  # by inode number; a removed file's inode lives on in the graveyard
         self._handles: dict[int, OpenFile] = {}  # by descriptor, if open for writing
         self._reported_failures: dict[int, int] = {}  # descriptor -> number of its file's failures that it reported
@@ -124,19 +132,20 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         with self._lock:
             for file in open_files:
                 file.users -= 1
-            entries = self._journal.cut()
+            entries = self._journal.cut(how.disk)
             self._changed_inodes.clear()
             self._forget_unused()
             return {"files": files, "entries": entries, "written_back": self.written_back}
 
     def usage(self) -> dict[str, int]:
-        """Return the sum of all file sizes and the memory in use, in bytes, and counters of syncs and failures."""
+        """Return the sum of all file sizes, the memory in use, the most unsynced bytes of one file, and counters."""
         with self._lock:
             held = sum(file.dirty.held_bytes for file in self._files.values())
             self._used_bytes = self._count_used()
             return {
                 "used_bytes": self._used_bytes,
                 "held_bytes": held,
+                "unsynced_bytes": max((file.dirty.dirty_bytes for file in self._files.values()), default=0),
                 "uncommitted": len(self._journal),
                 "synced": self.synced,
                 "failed": self._injector.failed,
@@ -157,12 +166,14 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
             return descriptor
 
     def open(self, path: str, flags: int) -> int:
-        """Open a file."""
+        """Open a file. The kernel leaves O_TRUNC to this call, and sends no ``truncate``."""
         real = self._backing_path(path)
         with self._lock:
             descriptor = os.open(real, flags & ~(os.O_APPEND | os.O_DIRECT | os.O_TRUNC))
             self._register_descriptor(real, descriptor, flags)
-            return descriptor
+        if flags & os.O_TRUNC:
+            self.truncate(path, 0, descriptor)
+        return descriptor
 
     def read(self, path: str, size: int, offset: int, fh: int) -> bytes:
         """Read at an offset."""
@@ -188,6 +199,10 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
 
     def truncate(self, path: str, length: int, fh: int | None = None) -> None:
         """Change a file's size."""
+        if fh is not None and fh in self._handles:
+            self._resize(self._handles[fh], length)
+            return
+
         with self._lock:
             real = self._backing_path(path)
             descriptor = os.open(real, os.O_RDWR)
@@ -212,7 +227,8 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
 
     def getattr(self, path: str, fh: int | None = None) -> dict[str, Any]:
         """Return the attributes of the backing file, as of lstat(2)."""
-        status = os.lstat(self._backing_path(path))
+        self._hidden.note_lookup()
+        status = os.lstat(self._backing_path(path)) if fh is None else os.fstat(fh)
         values: dict[str, Any] = {name: getattr(status, name) for name in _STAT}
         # With ``use_ns``, mfusepy expects nanoseconds under the plain names.
         for name in ("st_atime", "st_ctime", "st_mtime"):
@@ -236,26 +252,35 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
             was = os.stat(real)
             os.rmdir(real)
             self._journal.removed_folder(real, was)
+            self._hidden.remove_from_folder(was.st_ino)
 
     def unlink(self, path: str) -> None:
         """Remove a file's name."""
         real = self._backing_path(path)
         with self._lock:
-            self._journal.removing(real)
-            os.unlink(real)
+            if is_hidden(path):
+                self._hidden.remove(real)
+            else:
+                self._journal.removing(real)
+                os.unlink(real)
 
     def rename(self, old: str, new: str) -> None:
         """Rename, replacing an existing target. The class describes when the data become durable."""
         source = self._backing_path(old)
         target = self._backing_path(new)
-        replaces = target.is_file()
         with self._lock:
             os.lstat(source)  # raises if it is missing, before anything is recorded
-            self._journal.renaming(source, target)
+            if is_hidden(new):
+                self._hidden.hide(source, target)
+                return
+
+            self._hidden.restore_replaced(target)
+            replaces = target.is_file()
+            change = self._journal.renaming(source, target)
             try:
                 os.rename(source, target)
             except OSError:
-                self._journal.cancel_last()
+                self._journal.cancel(change)
                 raise
             for file in self._files.values():
                 if file.name == source.name:
@@ -359,7 +384,15 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         with self._lock:
             self.synced += 1
         self.commit()
+        with self._lock:
+            self._journal.settle(self._backing_path(path))
         return 0
+
+    def settle(self) -> None:
+        """Commit the journal, and write back all folders, as a kernel does now and then without a sync."""
+        self.commit()
+        with self._lock:
+            self._journal.settle()
 
     def commit(self) -> None:
         """Commit the journal: all names and sizes, and data that was already sent to the disk, become durable."""
@@ -372,7 +405,12 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
                 file.dirty.committed()
 
     def _backing_path(self, path: str) -> Path:
+        if is_hidden(path):
+            return self._hidden.locate(path)
         return self._backing / path.lstrip("/")
+
+    def _is_caller_killed(self) -> bool:
+        return is_pending(self._get_caller(), signal.SIGKILL)
 
     def _sync(self, file: OpenFile | None, fh: int) -> None:
         """Sync a file's data. ``file`` is None if it is not open for writing. Raises OSError if the sync fails."""

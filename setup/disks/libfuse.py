@@ -14,6 +14,7 @@ LIBRARY = "libfuse3.so.3"
 
 def load_libfuse() -> None:
     """Import mfusepy, which loads the library. Raises OSError if there is none, and ImportError without mfusepy."""
+    os.environ["FUSE_LIBRARY_NAME"] = "fuse3"  # mfusepy would prefer libfuse 2
     try:
         import_module("mfusepy")
     except OSError:

@@ -10,13 +10,16 @@ Recover from fsync Failures?", USENIX ATC 2020): only another write to them make
 
 A file system's journal commits in order (ext4, XFS and btrfs all do): one commit makes everything before it durable.
 What is removed is kept in a graveyard by a hard link until then. ``commit_names`` is less than a commit: the names of
-one file, which is all that a program may count on after fdatasync(2).
+one file, which is all that a program may count on after fdatasync(2). POSIX promises less again: a name is durable only
+after a sync of its folder. The journal remembers those changes too, so that each cut can choose its ``Disk``.
 """
 
 from __future__ import annotations
 
 import contextlib
+import enum
 import errno
+import itertools
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
@@ -26,9 +29,27 @@ from random import Random
 
 PAGE_BYTES = 4096
 SECTOR_BYTES = 512
+RENAMED = "renamed to"
+"""Marks a rename in the description of what a power cut has undone."""
 
 Reader = Callable[[int, int], bytes]
 """``read(offset, count)`` returns the file's current content, and fewer bytes at its end."""
+
+
+class Loss(enum.StrEnum):
+    """Which dirty pages of each file a power cut loses."""
+
+    SCATTERED = "scattered"  # each page by chance
+    FIRST = "first"  # only the first one, because the disk wrote the later ones before it
+    TAIL = "tail"  # all from a random sector on
+
+
+class Disk(enum.StrEnum):
+    """Which changes of names a power cut undoes. Each disk undoes at least as much as the one before it."""
+
+    EXT4 = "ext4"  # those since the journal's last commit
+    RENAMES = "renames"  # also each rename and removal in a folder that has not been synced since
+    POSIX = "posix"  # also each creation in such a folder
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,11 +57,31 @@ class CutShare:
     """How much unsynced data a power cut discards.
 
     ``keep`` is the chance that a dirty page had reached the disk, drawn for each page (0: all unsynced data is lost).
-    ``torn`` is the chance that only the first sectors of such a page were written.
+    ``torn`` is the chance that only the first sectors of such a page were written. Both count only if the ``loss`` is
+    scattered.
     """
 
     keep: float = 0.0
     torn: float = 0.0
+    loss: Loss = Loss.SCATTERED
+    disk: Disk = Disk.EXT4
+
+    def draw_surviving_bytes(self, pages: int, random: Random) -> list[int]:
+        """Draw how much of each of a file's dirty pages reached the disk: nothing, its first sectors, or all of it."""
+        if self.loss is Loss.SCATTERED or not pages:
+            return [self._draw_page(random) for _ in range(pages)]
+        if self.loss is Loss.FIRST:
+            return [0, *[PAGE_BYTES] * (pages - 1)]
+        # The last page is lost whole, because the new data may end in its first sector.
+        written = SECTOR_BYTES * random.randint(0, (pages - 1) * PAGE_BYTES // SECTOR_BYTES)
+        return [min(PAGE_BYTES, max(0, written - number * PAGE_BYTES)) for number in range(pages)]
+
+    def _draw_page(self, random: Random) -> int:
+        if self.keep <= 0 or random.random() >= self.keep:
+            return 0
+        if self.torn > 0 and random.random() < self.torn:
+            return SECTOR_BYTES * random.randrange(1, PAGE_BYTES // SECTOR_BYTES)
+        return PAGE_BYTES
 
 
 @dataclass(slots=True)
@@ -84,6 +125,11 @@ class DirtyFile:
     def dirty(self) -> bool:
         """Whether a cut would change anything."""
         return bool(self._pages) or self.resized
+
+    @property
+    def dirty_bytes(self) -> int:
+        """The size of the pages that the disk holds with another content."""
+        return len(self._pages) * PAGE_BYTES
 
     @property
     def held_bytes(self) -> int:
@@ -159,15 +205,16 @@ class DirtyFile:
     def cut(self, read: Reader, how: CutShare, random: Random) -> RestoredFile:
         """Return what a power cut leaves of the file. The record itself is not changed."""
         restored = RestoredFile(size=self.size)
-        for number, page in sorted(self._pages.items()):
+        pages = sorted(self._pages.items())
+        # Some of the new content may have reached the disk, unless a failed sync has marked the page clean.
+        pending = [number for number, page in pages if page.dirty or page.after_commit is None]
+        surviving_bytes = dict(zip(pending, how.draw_surviving_bytes(len(pending), random), strict=True))
+        for number, page in pages:
             start = number * PAGE_BYTES
             current = read(start, PAGE_BYTES)
             durable = page.disk.ljust(min(PAGE_BYTES, self.size - start), b"\0")
 
-            # Some of the new content may have reached the disk, unless a failed sync has marked the page clean.
-            surviving = b""
-            if page.dirty or page.after_commit is None:
-                surviving = current[: self._draw_surviving_bytes(how, random)]
+            surviving = current[: surviving_bytes.get(number, 0)]
             content = surviving + durable[len(surviving) :]
             if content:
                 restored.writes.append((start, content))
@@ -181,18 +228,10 @@ class DirtyFile:
             restored.lost_bytes += reverted_bytes + truncated_bytes
         return restored
 
-    @staticmethod
-    def _draw_surviving_bytes(how: CutShare, random: Random) -> int:
-        """Draw how much of a dirty page reached the disk: nothing, its first sectors (a torn write), or all of it."""
-        if how.keep <= 0 or random.random() >= how.keep:
-            return 0
-        if how.torn > 0 and random.random() < how.torn:
-            return SECTOR_BYTES * random.randrange(1, PAGE_BYTES // SECTOR_BYTES)
-        return PAGE_BYTES
-
 
 GRAVEYARD = ".raftmon-removed"
-"""Folder in the backing folder for removed files until the removal is committed. Hidden from the node."""
+"""Folder in the backing folder for removed files until the removal is durable. Hidden from the node."""
+_CHANGE_NUMBERS = itertools.count()
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,6 +247,7 @@ class TreeChange:
     folder: int
     grave: Path | None = None
     makes: bool = False
+    number: int = field(default_factory=_CHANGE_NUMBERS.__next__)
 
 
 class EntryJournal:
@@ -219,6 +259,7 @@ class EntryJournal:
     def __init__(self, graveyard: Path) -> None:
         self._graveyard = graveyard
         self._changes: list[TreeChange] = []
+        self._in_unsynced_folders: list[TreeChange] = []  # committed, so that only a weaker disk than ext4 loses them
         self._count = 0
         graveyard.mkdir(parents=True, exist_ok=True)
 
@@ -246,14 +287,15 @@ class EntryJournal:
                 if error.errno != errno.ENOTEMPTY:
                     raise
 
-        self._changes.append(TreeChange(f"{path.name}/ created", undo, _inode(path), _inode(path.parent)))
+        self._changes.append(TreeChange(f"{path.name}/ created", undo, _inode(path), _inode(path.parent), makes=True))
 
-    def removing(self, path: Path) -> None:
+    def removing(self, path: Path) -> TreeChange:
         """Record the removal of the file at ``path``. Call it before the removal."""
         inode = _inode(path)
         grave = self._keep_hard_link(path)
         undo = partial(os.link, grave, path, follow_symlinks=False)
         self._changes.append(TreeChange(f"{path.name} removed", undo, inode, _inode(path.parent), grave))
+        return self._changes[-1]
 
     def removed_folder(self, path: Path, was: os.stat_result) -> None:
         """Record that the empty folder at ``path``, with the attributes ``was``, was removed."""
@@ -261,7 +303,7 @@ class EntryJournal:
         undo = partial(path.mkdir, was.st_mode & 0o7777)
         self._changes.append(TreeChange(f"{path.name}/ removed", undo, 0, _inode(path.parent)))
 
-    def renaming(self, old: Path, new: Path) -> None:
+    def renaming(self, old: Path, new: Path) -> TreeChange:
         """Record a rename, which may replace a file or an empty folder. Call it before the rename."""
         inode = _inode(old)
         replaced_file: Path | None = None
@@ -281,12 +323,15 @@ class EntryJournal:
             elif replaced_folder_mode is not None:
                 new.mkdir(replaced_folder_mode & 0o7777)
 
-        what = f"{old.name} renamed to {new.name}"
+        what = f"{old.name} {RENAMED} {new.name}"
         self._changes.append(TreeChange(what, undo, inode, _inode(new.parent), replaced_file))
+        return self._changes[-1]
 
-    def cancel_last(self) -> None:
-        """Forget the last recorded change, because the backing file system refused it."""
-        self._discard_grave(self._changes.pop())
+    def cancel(self, change: TreeChange) -> None:
+        """Forget a recorded change that did not take place."""
+        self._changes = [other for other in self._changes if other.number != change.number]
+        self._in_unsynced_folders = [other for other in self._in_unsynced_folders if other.number != change.number]
+        self._discard_grave(change)
 
     def concern(self, inode: int, *, new: bool = False) -> bool:
         """Whether an uncommitted change affects this file or folder. ``new``: count only its creation."""
@@ -294,9 +339,18 @@ class EntryJournal:
 
     def commit(self) -> None:
         """Record a commit: all changes so far are durable."""
-        for change in self._changes:
-            self._discard_grave(change)
+        self._in_unsynced_folders += self._changes
         self._changes.clear()
+
+    def settle(self, folder: Path | None = None) -> None:
+        """Make the committed changes in one folder, by default in all, durable on every ``Disk``."""
+        inode = folder and _inode(folder)
+        changes, self._in_unsynced_folders = self._in_unsynced_folders, []
+        for change in changes:
+            if folder is None or change.folder == inode:
+                self._discard_grave(change)
+            else:
+                self._in_unsynced_folders.append(change)
 
     def commit_names(self, inode: int) -> None:
         """Make the names of one file durable, and those of the folders above it. Other changes stay uncommitted."""
@@ -307,21 +361,21 @@ class EntryJournal:
             previous_count = len(inodes)
             inodes |= {change.folder for change in self._changes if change.inode in inodes} - {0}  # 0: no inode
 
-        for change in self._changes:
-            if change.inode in inodes:
-                self._discard_grave(change)
+        self._in_unsynced_folders += [change for change in self._changes if change.inode in inodes]
         self._changes = [change for change in self._changes if change.inode not in inodes]
 
-    def cut(self) -> list[str]:
-        """Undo all uncommitted changes, newest first. Return their descriptions, oldest first."""
-        undone = []
-        while self._changes:
-            change = self._changes.pop()
+    def cut(self, disk: Disk) -> list[str]:
+        """Undo the changes that this disk loses, newest first. Return their descriptions, oldest first."""
+        lost = list(self._changes)
+        if disk is not Disk.EXT4:
+            lost += [change for change in self._in_unsynced_folders if disk is Disk.POSIX or not change.makes]
+        lost.sort(key=lambda change: change.number)
+        for change in reversed(lost):
             with contextlib.suppress(FileNotFoundError, FileExistsError, NotADirectoryError):
                 change.undo()
-            self._discard_grave(change)
-            undone.append(change.sentence)
-        return undone[::-1]
+        self.commit()
+        self.settle()
+        return [change.sentence for change in lost]
 
     def _keep_hard_link(self, path: Path) -> Path:
         self._count += 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import importlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from raftmon.setup.errors import InputError
@@ -88,9 +88,9 @@ def by_name(place: str) -> Any:
     return getattr(importlib.import_module(module), name)
 
 
-def declared(name: str) -> Iterator[Any]:
+def declared(name: str, folders: Iterable[str] = FOLDERS) -> Iterator[Any]:
     """Yield the variable ``name`` of each system's package. Systems without it are skipped."""
-    for folder in FOLDERS:
+    for folder in folders:
         variables = vars(importlib.import_module(f"raftmon.adapters.{folder}"))
         if name in variables:
             yield variables[name]

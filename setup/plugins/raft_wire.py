@@ -119,10 +119,10 @@ def raft_by_names(
     commits_with_half: bool = False,
     group: str = INFER,
 ) -> str:
-    """Return the value of an adapter's ``speaks`` for the codec ``raft`` with these settings.
+    """Return the value of an adapter's ``speaks`` for the codec ``raft`` (docs/reference/raft-by-names.md).
 
     ``descriptor`` is the compiled .proto of nodes that use gRPC. The other arguments correct what the codec infers:
-    ``fields`` maps names of fields to ``FIELD_ROLES``, ``messages`` maps methods, paths or types to ``MESSAGE_ROLES``,
+    ``fields`` maps names of fields to their meanings, ``messages`` maps methods, paths or types to their kinds,
     and ``first_index`` is the index of a log's first entry. ``codec`` is the name or the file of the codec that reads
     the messages. By default, a known library is recognized by its first bytes. ``outcomes`` maps words or codes in
     responses to ``success`` or ``reject``. ``commits_with_half`` is the trait of that name. ``group`` says where

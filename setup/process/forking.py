@@ -43,16 +43,29 @@ def preload(program: str) -> None:
     _main_by_program[program] = module.main
 
 
-def start_program(
-    program: str, arguments: Sequence[str], *, pass_fds: Collection[int] = (), **options: Any
-) -> subprocess.Popen[bytes]:
-    """Start ``python -m program``. ``options`` are Popen's streams, ``preexec_fn`` and ``start_new_session``."""
+def can_fork(program: str) -> bool:
+    """Whether ``start_program`` would fork a program now."""
     has_libraries = os.environ.get("LD_PRELOAD") == _LOADED_LIBRARIES  # a fork loads no others
-    if program in _main_by_program and has_libraries and _has_single_thread():
+    return program in _main_by_program and has_libraries and _has_single_thread()
+
+
+def start_program(
+    program: str,
+    arguments: Sequence[str],
+    *,
+    pass_fds: Collection[int] = (),
+    popen: Callable[..., subprocess.Popen[bytes]] | None = None,
+    **options: Any,
+) -> subprocess.Popen[bytes]:
+    """Start ``python -m program``. ``options`` are Popen's streams, ``preexec_fn`` and ``start_new_session``.
+
+    ``popen`` takes the place of Popen, to start the program on a host of the cluster.
+    """
+    if can_fork(program):
         sys.stdout.flush()  # or the fork would write the buffered text again
         # Popen forks and connects the streams. The function never returns, so the command is not executed.
         options["preexec_fn"] = partial(_run_in_fork, program, arguments, pass_fds, options.get("preexec_fn"))
-    return subprocess.Popen(module_command(program, *arguments), pass_fds=pass_fds, **options)
+    return (popen or subprocess.Popen)(module_command(program, *arguments), pass_fds=pass_fds, **options)
 
 
 def _has_single_thread() -> bool:

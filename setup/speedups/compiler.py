@@ -62,7 +62,7 @@ def compile_afterwards() -> Iterator[None]:
 
 def _start_in_background() -> int | None:
     """Return the pipe to a new compiler, or None if one is running, has failed before, or cannot work here."""
-    if sandbox.inside() or find_obstacle():
+    if sandbox.inside() or find_blocker():
         return None
     reader, writer = os.pipe()
     try:
@@ -113,7 +113,7 @@ def compile_missing(say: Callable[[str], None] = announce) -> None:
     sandbox.own_to_caller(folder)
 
 
-def find_obstacle() -> str:
+def find_blocker() -> str:
     """Return which tool is missing, or why the last compilation in the background failed, or an empty text."""
     try:
         _compiler()
@@ -148,7 +148,7 @@ def _compile(name: str, folder: Path, compiler: Sequence[str], environment: dict
         module = scratch / "twin.so"
         _write_declarations(name, scratch)
 
-        # C types are declared, in the source or the .pxd beside it: annotations are for readers and mypy.
+        # C types are declared in the .pxd beside the source: annotations are for readers and mypy.
         options = (
             "-3",
             "-X",

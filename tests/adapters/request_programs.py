@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 from raftmon.adapters.registry import with_server
-from raftmon.driver.search.api.executor import ProgramResult
-from raftmon.driver.search.api.program import program_of
-from raftmon.driver.search.api.spec_loader import declared_api
-from raftmon.driver.search.api.worker import ApiWorker
+from raftmon.driver.tools.search.api.executor import ProgramResult
+from raftmon.driver.tools.search.api.program import program_of
+from raftmon.driver.tools.search.api.spec_loader import declared_api
+from raftmon.driver.tools.search.api.worker import ApiWorker
 
 
 def played(folder: Path, system: str, server: str | None, *steps: dict, **more: object) -> ProgramResult:

@@ -16,7 +16,14 @@ from raftmon.setup.errors import InputError
 
 @pytest.mark.parametrize(
     ("name", "value"),
-    [("election_timeout_s", 1.0), ("election_timeout_s", (2, 1)), ("reads", "fast"), ("append_entries", 0)],
+    [
+        ("election_timeout_s", 1.0),
+        ("election_timeout_s", (2, 1)),
+        ("reads", "fast"),
+        ("append_entries", 0),
+        ("weakest_disk", "xfs"),
+        ("catch_up_timeouts", 0),
+    ],
 )
 def test_an_impossible_trait_is_refused_by_name(name: str, value: Any) -> None:
     with pytest.raises(InputError, match=f"{name} is .*: give"):

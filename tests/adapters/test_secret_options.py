@@ -24,8 +24,8 @@ from raftmon.driver.run.applications.commands import parse_command
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import options_of
-from raftmon.driver.search.engine.subject import Subject
-from raftmon.driver.trials.matrix import Matrix
+from raftmon.driver.tools.search.engine.subject import Subject
+from raftmon.driver.tools.trials.matrix import Matrix
 from raftmon.monitor.rules.script_options import ScriptOptions, parse_rule_options
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.secret_rule import find_secrets

@@ -16,12 +16,12 @@ from pathlib import Path
 
 import hpack
 
-from raftmon.driver.analysis.captures.operations import Observed
-from raftmon.driver.analysis.captures.reader import CapturedTraffic, Clock
+from raftmon.driver.tools.captures.operations import Observed
+from raftmon.driver.tools.captures.reader import CapturedTraffic, Clock
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.http2 import PREFACE
 from raftmon.monitor.raft.codecs.protobuf import write_varint
-from tests.driver.analysis.captures.made_captures import Packet, Talk, write_capture
+from tests.driver.tools.captures.made_captures import Packet, Talk, write_capture
 
 _CLIENTS = 8
 _HOUR = 3_600_000  # operations, at 1,000 a second

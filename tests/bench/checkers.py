@@ -27,12 +27,15 @@ from raftmon.checkers import (
     checkers_for_history,
     combine,
 )
-from raftmon.driver.checkers.linearizability.search import search
+from raftmon.driver.checkers.linearizability.limits import Limits
+from raftmon.driver.checkers.linearizability.problem import lay_out
+from raftmon.driver.checkers.linearizability.walk import Walker
 from raftmon.driver.checkers.registry import checker
 from raftmon.driver.histories.history import Columns, History
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.histories.synthetic import Deed, simulate
 from raftmon.driver.histories.writers import write_history
+from raftmon.setup.speedups.loader import fastest
 from tests.support import shared
 from tests.support.register_deeds import register_deeds
 
@@ -65,17 +68,21 @@ def from_file(operations: int, clients: int, ending: str) -> dict[str, Any]:
     return {"read_s": read - start, "check_s": time.perf_counter() - read, "valid": result.valid.value}
 
 
-def searched(operations: int, clients: int) -> dict[str, Any]:
-    """The search on a register whose few values repeat."""
+def searched(operations: int, clients: int, indefinite: float, is_valid: bool) -> dict[str, Any]:
+    """The general search, on a register whose five values repeat. If the last read is wrong, it tries everything."""
 
     def deeds(state: Any, rng: random.Random, process: int) -> Deed:
         value = rng.randint(1, 5)
         return Deed("write", value, value) if rng.random() < 0.5 else Deed("read", state, state)
 
-    made = simulate(deeds, None, operations, clients, random.Random(1))
-    start = time.perf_counter()
-    found = search(made.operations, CasRegister())
-    return {"check_s": time.perf_counter() - start, "valid": found.valid.value, "entered": found.configurations}
+    made = simulate(deeds, None, operations, clients, random.Random(1), indefinite=indefinite).operations
+    if not is_valid:
+        next(one for one in reversed(made) if one.f == "read" and one.ok).value = 6
+    problem = lay_out(made, CasRegister())
+    walker_class = fastest(Walker)
+    start = time.process_time()
+    found, _, _, _, entered = walker_class(problem).run(Limits())
+    return {"cpu_s": time.process_time() - start, "valid": found, "entered": entered}
 
 
 def appended(operations: int, clients: int) -> dict[str, Any]:
@@ -139,8 +146,9 @@ CASES: list[tuple[Callable[..., dict[str, Any]], tuple[Any, ...]]] = [
     (register, (1_000_000, 100, 0.02)),
     (from_file, (1_000_000, 5, "jsonl")),
     (from_file, (100_000, 5, "edn")),
-    (searched, (20_000, 5)),
-    (searched, (5_000, 10)),
+    (searched, (20_000, 5, 0.0, True)),
+    (searched, (400, 14, 0.0, False)),
+    (searched, (400, 8, 0.1, False)),
     (appended, (2_500, 50)),
     (contained, ("stack", 1_000, 10)),
     (contained, ("stack", 100_000, 10)),

@@ -13,10 +13,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from random import Random
 
 from raftmon.adapters.api_spec import Api
-from raftmon.driver.search.api.causes import KnownFault, known_faults, simplest
-from raftmon.driver.search.api.generator import ProgramGenerator
-from raftmon.driver.search.api.program import PAUSES, FaultStep, Program, Step
-from raftmon.driver.search.api.spec_loader import declared_api
+from raftmon.driver.tools.search.api.causes import KnownFault, known_faults, simplest
+from raftmon.driver.tools.search.api.generator import ProgramGenerator
+from raftmon.driver.tools.search.api.program import PAUSES, FaultStep, Program, Step
+from raftmon.driver.tools.search.api.spec_loader import declared_api
 
 SYSTEMS = ("etcd", "nats", "kafka", "redis", "rabbitmq")
 

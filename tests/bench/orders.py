@@ -15,7 +15,7 @@ from typing import Any
 
 import psutil
 
-from raftmon.driver.search.messages.runner import MessageSearchConfig, search_messages
+from raftmon.driver.tools.search.messages.runner import MessageSearchConfig, search_messages
 
 
 def search(server: str, seed: int, minutes: float, copies: float, clusters: int, store: Path) -> dict[str, Any]:

@@ -26,8 +26,8 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftmon.driver.search.api.findings import FindingKind
-from raftmon.driver.search.api.shrinker import SHORT
+from raftmon.driver.testing.server_features.api_findings import FindingKind
+from raftmon.driver.tools.search.api.shrinker import SHORT
 
 KEPT = Path(__file__).with_name("searched_programs.jsonl")
 

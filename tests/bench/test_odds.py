@@ -3,7 +3,7 @@
 import pytest
 
 from raftmon.adapters.etcd.bugs import etcd_15271
-from raftmon.driver.search.api.program import program_of
+from raftmon.driver.tools.search.api.program import program_of
 from tests.bench.odds import SYSTEMS, chances
 
 

@@ -124,9 +124,8 @@ def _find_imported_commands(source: str) -> set[str]:
 
 
 def test_no_command_can_call_the_parser_of_another():
-    """The import contracts keep all other folders from importing driver/cli."""
     offenders = {}
-    for file in (ROOT / "driver" / "cli").glob("*.py"):
+    for file in [*ROOT.glob("driver/cli/*.py"), *ROOT.glob("driver/tools/**/*.py")]:
         if commands := _find_imported_commands(file.read_text()):
             offenders[file.name] = commands
     assert offenders == {}, "call a function with a typed configuration; put shared options into a separate module"
@@ -135,9 +134,9 @@ def test_no_command_can_call_the_parser_of_another():
 @pytest.mark.parametrize(
     ("source", "commands"),
     [
-        ("from raftmon.driver.cli import search", {"search"}),
+        ("from raftmon.driver.tools.search.commands import search", {"search"}),
         ("from raftmon.driver.cli.run import parser as run_parser", {"run"}),
-        ("def main():\n    import raftmon.driver.cli.change_check", {"change-check"}),
+        ("def main():\n    import raftmon.driver.tools.releases.commands.change_check", {"change-check"}),
         ("from . import listing", {"list"}),
         ("from raftmon.driver.cli.run_options import config_of", set()),
     ],
@@ -149,7 +148,7 @@ def test_the_import_of_a_command_is_recognized(source, commands):
 def test_every_private_method_of_a_network_is_called():
     """An override stays behind unnoticed if its base class inlines or renames the method."""
     networks = list(ROOT.glob("adapters/*/network.py"))
-    bases = [*ROOT.glob("driver/search/messages/*.py"), *ROOT.glob("driver/testing/stepping/*.py")]
+    bases = [*ROOT.glob("driver/tools/search/messages/*.py"), *ROOT.glob("driver/testing/stepping/*.py")]
     callers = "".join(file.read_text() for file in [*networks, *bases])
     methods = {name for file in networks for name in re.findall(r"^    def (_[a-z]\w*)\(self", file.read_text(), re.M)}
     assert methods

@@ -13,7 +13,7 @@ ROOT = Path(__file__).parents[2]
 MISTAKES = re.compile(r"\b(TypeError|AttributeError)\b")
 PARSERS = [
     "adapters/etcd/traffic.py",
-    "driver/search/corpus.py",
+    "driver/tools/search/corpus.py",
     "monitor/raft/codecs/net_rpc.py",
     "monitor/recorder/run_notes.py",
 ]

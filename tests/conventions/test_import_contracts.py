@@ -21,7 +21,8 @@ def copy(tmp_path_factory):
     folder = tmp_path_factory.mktemp("contracts")
     for room in ("driver", "adapters", "monitor", "setup"):
         shutil.copytree(ROOT / room, folder / "raftmon" / room, ignore=shutil.ignore_patterns("__pycache__", "*.so"))
-    shutil.copy(ROOT / "raftmon" / "__init__.py", folder / "raftmon")
+    for module in (ROOT / "raftmon").glob("*.py"):
+        shutil.copy(module, folder / "raftmon")
     shutil.copy(ROOT / "setup.cfg", folder)
     return folder
 
@@ -73,6 +74,23 @@ def test_an_upward_import_breaks_the_layers(copy):
     }
     text = planted(copy, upwards, "layers")
     assert all(f"{module} -> {imported}" in text for module, imported in upwards.items())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("module", "contract"),
+    [("driver/cli/messages.py", "driver-layers"), ("adapters/etcd/features/keyspace.py", "core")],
+)
+def test_the_core_may_import_no_tool(copy, module, contract):
+    file = copy / "raftmon" / module
+    before = file.read_text()
+    file.write_text(f"{before}\nimport raftmon.driver.tools.trials.rows\n")
+    try:
+        status, text = checked(copy, contract)
+    finally:
+        file.write_text(before)
+    assert status != 0
+    assert "-> raftmon.driver.tools.trials.rows" in text
 
 
 @pytest.mark.slow

@@ -16,11 +16,11 @@ ROOT = Path(__file__).parents[2]
 OWNER = "monitor/raft/database/"
 MAY_CONNECT = {
     "adapters/dqlite/requests.py": "a node's own database",
-    "driver/search/debugger/faults.py": "rewrites the times of a stepped run",
-    "driver/serve/query.py": "a campaign's ledger",
+    "driver/tools/step/faults.py": "rewrites the times of a stepped run",
+    "driver/tools/serve/query.py": "a campaign's ledger",
     "driver/storage/index.py": "the index of runs",
     "driver/storage/shared_messages.py": "a scratch copy",
-    "driver/trials/ledger.py": "a command's ledger",
+    "driver/tools/trials/ledger.py": "a command's ledger",
     "setup/util/format_versions.py": "a backup of an index or a ledger",
 }
 

@@ -17,9 +17,9 @@ OTHER_VARIABLES = {"finding", "blame"}
 """As local variables, these are records or sets."""
 MAY_SEARCH = {
     "driver/storage/older_runs/": "upgrades the wording of earlier releases",
-    "driver/releases/atlas.py": "removes local paths from any text before it is published",
+    "driver/tools/releases/atlas.py": "removes local paths from any text before it is published",
     "driver/storage/quotes.py": "removes private quotes from any text before it is shared",
-    "driver/trials/tables.py": "replaces the characters that XML forbids",
+    "driver/tools/trials/tables.py": "replaces the characters that XML forbids",
 }
 ORDINARY_WORDS = {"status", "script", "paused", "resumed", "flushed", "interrupted"}
 """These names of events have other meanings, too."""
@@ -105,7 +105,7 @@ def test_only_the_recording_reads_results():
 @pytest.mark.slow
 def test_only_the_recording_reads_the_monitors_counters():
     places = scan(find_readers_of_counters, "COUNTERS_FILE", "monitor.json")
-    writers = ["driver/search/debugger/faults.py", "monitor/process.py"]
+    writers = ["driver/tools/step/faults.py", "monitor/process.py"]
     others = [*writers, "driver/analysis/account/reading.py"]  # it only asks whether the file has changed
     assert sorted(place.partition(":")[0] for place in places) == sorted(["driver/storage/recording.py", *others])
 

@@ -1,4 +1,4 @@
-"""The way of docs/your-server.md: from the TOML file to a broken rule, its fix and a green test."""
+"""The way of docs/your-server.md: from the TOML file to a broken property, its fix and a green test."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""The Python in the guides of the three jobs passes ``mypy --strict``."""
+"""The Python in the guides of the three jobs, and in the reference, passes ``mypy --strict``."""
 
 from __future__ import annotations
 
@@ -8,6 +8,9 @@ import sys
 from pathlib import Path
 
 import pytest
+
+from tests.support.reference_examples import read_examples
+from tests.tools.reference.outline import OUTLINES
 
 ROOT = Path(__file__).parents[2]
 CONTINUED = ("first-test", "raft-tests")
@@ -36,6 +39,8 @@ def write_examples(folder: Path) -> list[Path]:
         blocks = re.findall(r"^```python\n(.*?)^```", (ROOT / "docs" / f"{page}.md").read_text(), re.M | re.S)
         for number, block in enumerate(["\n".join(blocks)] if page in CONTINUED else blocks):
             (folder / f"{page.replace('-', '_')}_{number}.py").write_text(block)
+    for page in OUTLINES:
+        (folder / f"{Path(page).stem.replace('-', '_')}.py").write_text(read_examples(page))
     for file in (*ROOT.glob("examples/rules/*.py"), *ROOT.glob("examples/tests/*.py")):
         (folder / file.name).write_text(file.read_text())
     (folder / "mistakes.py").write_text(MISTAKES)

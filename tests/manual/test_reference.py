@@ -14,7 +14,6 @@ from raftmon.driver.cli.commands import command_module
 from tests.tools.reference.commands import WITH_OPTIONS
 from tests.tools.reference.markdown import format_docstring, format_table
 from tests.tools.reference.pages import FOLDER, PAGES, generate_page
-from tests.tools.reference.python_names import PUBLIC_MODULES, name_page
 
 DOCS = FOLDER.parent
 
@@ -58,46 +57,6 @@ def test_every_option_of_the_help_has_a_row(command: str) -> None:
     for other, names in re.findall(r"See \[.+?\]\(#([\w-]+)\) for (.+)", own):
         in_rows |= set(re.findall(r"--[\w-]+", names)) & set(row.findall(sections[other]))
     assert in_rows == in_help
-
-
-@pytest.mark.parametrize("module", PUBLIC_MODULES)
-def test_every_exported_name_has_a_section_or_a_line(module: str) -> None:
-    page = (FOLDER / name_page(module)).read_text()
-    exported = import_module(f"raftmon.{module}").__all__
-    assert [name for name in exported if f"### {name}\n" not in page and f"- [`{name}`](" not in page] == []
-    assert f"`raftmon.{module}`" in (FOLDER / "compatibility.md").read_text()
-
-
-def test_a_class_lists_inherited_members_and_no_private_ones() -> None:
-    target = generate_page("python-faults.md").partition("## Target\n")[2].partition("\n##")[0]
-    assert "- `kill(" in target
-    assert not re.search(r"^- `_[a-z]", target, re.MULTILINE)
-
-
-def test_an_internal_member_is_left_out_of_its_class_and_of_subclasses() -> None:
-    page = generate_page("python-rules.md")
-    assert "- `jitter_ms: " in page
-    assert "- `terminal: " not in page
-
-
-def test_a_member_of_a_public_base_class_is_described_only_there() -> None:
-    page = generate_page("python-other.md")
-    subclass = page.partition("## NondeterministicModel\n")[2].partition("\n##")[0]
-    assert "[Model](#model)" in subclass
-    assert "\n- `" in subclass
-    assert page.count("Return the partition, by default the key") == 1
-
-
-def test_a_long_list_of_fields_is_not_repeated_for_their_defaults() -> None:
-    page = generate_page("python-scenario.md")
-    assert "- `nodes=3`, `client_hosts=1`: the number of" in page
-    assert "`client_hosts: int" not in page
-    assert "- `report: str = ''`" in page  # no item of the list begins with this field
-
-
-def test_an_action_is_explained_by_its_class() -> None:
-    delay = generate_page("python-rules.md").partition("## delay\n")[2].partition("\n##")[0]
-    assert "- `jitter_ms: float" in delay
 
 
 def test_definitions_and_examples_of_a_docstring_become_markdown() -> None:

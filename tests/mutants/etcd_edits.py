@@ -8,7 +8,7 @@ VERSION = "3.6.18"
 _RAFT = "vendor/go.etcd.io/raft/v3"
 _SERVER = "vendor/go.etcd.io/etcd/server/v3"
 _TRANSPORT = f"{_SERVER}/etcdserver/api/rafthttp"
-MODULES = {"raft": _RAFT, "server": _SERVER}
+MODULES = {"raft": _RAFT, "server": _SERVER, "client": "vendor/go.etcd.io/etcd/client/pkg/v3"}
 """The folder of each of etcd's Go modules in the module that is built."""
 
 ADDED_FILES = {

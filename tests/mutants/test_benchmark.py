@@ -47,10 +47,10 @@ def test_an_edit_without_a_clear_place_is_refused(edit: Edit) -> None:
     ("status", "is_reached", "output", "failures", "detection"),
     [
         (1, True, "", "n1 voted twice\n#7 n1->n2 MsgVoteResp term 3", Detection.NAMED),
-        (1, True, "Raft rule one_vote (…) violated", "", Detection.NAMED),
-        (1, True, "Raft rule read_index (…) violated", "", Detection.CAUGHT),
+        (1, True, "Raft property one_vote (…) violated", "", Detection.NAMED),
+        (1, True, "Raft property read_index (…) violated", "", Detection.CAUGHT),
         (1, True, "", "n1 ended by itself", Detection.CAUGHT),
-        (1, False, "Raft rule one_vote (…) violated", "", Detection.UNDECIDED),
+        (1, False, "Raft property one_vote (…) violated", "", Detection.UNDECIDED),
         (2, True, "", "not set up", Detection.UNDECIDED),
         (0, True, "", "", Detection.PASSED),
         (0, False, "", "", Detection.NOT_REACHED),

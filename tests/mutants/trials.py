@@ -24,7 +24,7 @@ COMMANDS = {
     **{script: ("test", script, "--exitfirst") for script in ("sanity", "multi-client", "restart", "partition")},
 }
 
-_PASSIVE_RULE = re.compile(r"Raft (?:rule|invariant) (\w+) (?:\(|violated)")
+_PASSIVE_RULE = re.compile(r"Raft (?:property|invariant) (\w+) (?:\(|violated)")
 _EVIDENCE = re.compile(r"^#\d+ \w+->\w+ Msg", re.MULTILINE)
 """A message that a directed test quotes. A failure has one only if the test itself saw its rule broken."""
 

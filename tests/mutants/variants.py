@@ -19,7 +19,7 @@ _EXAMPLE = Path(__file__).parents[2] / "examples" / "my-raft"
 class ServerVariant:
     """Edits of the example's server and of its TOML file, and the directed tests that meet what they change.
 
-    ``quote`` is a text that the row of the broken rule must have. ``proto`` is the content of ``raft.proto``.
+    ``quote`` is a text that the row of the broken property must have. ``proto`` is the content of ``raft.proto``.
     """
 
     description: str

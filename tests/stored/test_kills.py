@@ -12,14 +12,14 @@ import pytest
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import options_of, replayed
-from raftmon.driver.scenarios.experiments.reckon import COMPARED, FAILURES
-from raftmon.driver.scenarios.experiments.side_by_side import locate_comparison
 from raftmon.driver.scenarios.loader import load_scenario
-from raftmon.driver.search.faults.scenario_file import scenario_text
-from raftmon.driver.search.messages.replay import steps_of
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
-from raftmon.driver.trials.matrix import Matrix
-from raftmon.driver.trials.sweep import open_sweep
+from raftmon.driver.tools.compare.reckon import COMPARED, FAILURES
+from raftmon.driver.tools.compare.side_by_side import locate_comparison
+from raftmon.driver.tools.search.faults.scenario_file import scenario_text
+from raftmon.driver.tools.search.messages.replay import steps_of
+from raftmon.driver.tools.trials.matrix import Matrix
+from raftmon.driver.tools.trials.sweep import open_sweep
 from raftmon.setup.errors import InputError
 from tests.stored.samples import unpacked
 

@@ -15,12 +15,12 @@ import pytest
 from raftmon.driver.analysis.account.reading import open_newest_messages
 from raftmon.driver.analysis.report.message_list import pack_messages
 from raftmon.driver.cli import main
-from raftmon.driver.search.corpus import Corpus
-from raftmon.driver.search.faults.generator import Schedule
 from raftmon.driver.storage.index import select_runs
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import find_run
-from raftmon.driver.trials.ledger import Ledger
+from raftmon.driver.tools.search.corpus import Corpus
+from raftmon.driver.tools.search.faults.generator import Schedule
+from raftmon.driver.tools.trials.ledger import Ledger
 from raftmon.monitor.raft.database.query import Filter, select_messages
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.util.grouping import group_pairs

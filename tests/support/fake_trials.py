@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from raftmon.driver.scenarios.attempt import Attempt
-from raftmon.driver.trials.matrix import Cell
-from raftmon.driver.trials.rows import RunRow
-from raftmon.driver.trials.run_trial import RunTrial
+from raftmon.driver.tools.trials.matrix import Cell
+from raftmon.driver.tools.trials.rows import RunRow
+from raftmon.driver.tools.trials.run_trial import RunTrial
+from raftmon.driver.tools.trials.scenario_attempt import Attempt
 
 
 def fake_runs(monkeypatch: pytest.MonkeyPatch, run: Callable[[Cell, Path], RunRow]) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.testing.sandboxed import REPEATED_ATTEMPT
+from raftmon.driver.testing.lifecycle.sandboxed import REPEATED_ATTEMPT
 
 _LOG_VARIABLE = "RAFTMON_TEST_RETRIES"
 

@@ -16,6 +16,12 @@ WITHOUT_SERVERS = (
     "tests/monitor/",
     "tests/setup/network/",
     "tests/setup/test_host_settings.py",
+    "tests/adapters/etcd/test_api.py",
+    "tests/adapters/etcd/test_client.py",
+    "tests/adapters/etcd/test_endpoint.py",
+    "tests/adapters/etcd/test_extras.py",
+    "tests/adapters/etcd/test_observer.py",
+    "tests/adapters/etcd/test_plain_grpc.py",
     "tests/driver/analysis/account/",
     "tests/driver/analysis/incidents/test_runs.py",
     "tests/driver/analysis/messages/test_operations.py",
@@ -48,7 +54,7 @@ ON_ETCD = {
 }
 """For each job of a user, the prefixes of the tests that ``make test`` runs on the default etcd."""
 
-_SCRIPT_ON = "tests/driver/search/api/test_script.py::test_a_script_on_real_servers_tells_right_data_from_wrong"
+_SCRIPT_ON = "tests/driver/tools/search/api/test_script.py::test_a_script_on_real_servers_tells_right_data_from_wrong"
 LONG = (
     # CI tries a run whose latency is below its clients' timeout.
     "tests/driver/run/test_latency.py::test_a_timeout_below_the_round_trip_stays_and_is_named",

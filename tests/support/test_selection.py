@@ -126,9 +126,9 @@ def test_each_collection_has_the_same_tests_in_the_same_order():
 @pytest.mark.parametrize(
     ("test_id", "markers", "belongs"),
     [
-        ("tests/driver/search/test_x.py::test", set(), True),
-        ("tests/driver/search/test_x.py::test", {"slow"}, False),
-        ("tests/driver/search/test_x.py::test", {"extended"}, False),
+        ("tests/driver/tools/search/test_x.py::test", set(), True),
+        ("tests/driver/tools/search/test_x.py::test", {"slow"}, False),
+        ("tests/driver/tools/search/test_x.py::test", {"extended"}, False),
         ("tests/driver/analysis/report/test_timeline.py::test", {"slow"}, True),
         ("tests/monitor/test_x.py::test", {"net"}, True),
         ("tests/monitor/test_x.py::test", {"net", "servers"}, False),

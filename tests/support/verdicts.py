@@ -16,8 +16,8 @@ from starlette.testclient import TestClient
 
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.cli import main
-from raftmon.driver.serve.app import application
 from raftmon.driver.storage.recording import Recording
+from raftmon.driver.tools.serve.app import application
 
 VERDICT_BY_STATUS = {0: "valid", 1: "invalid", 2: "unknown"}
 _TOKEN = "a-token-of-some-length"

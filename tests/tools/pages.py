@@ -1,7 +1,7 @@
 """Writes what a program can write of the docs: ``python -m tests.tools.pages`` (``make docs``).
 
-``tests/tools/reference`` generates ``docs/reference/``. The pages in ``MADE`` have generated parts: the rules of
-Raft, the lists of checkers and anomalies, and the tables of bugs.
+``tests/tools/reference`` generates ``docs/reference/``. The pages in ``MADE`` have generated parts: the directed tests,
+the lists of checkers and anomalies, and the tables of bugs.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.tools import bug_page, raft_rules_table
+from tests.tools import bug_page, raft_tests_table
 from tests.tools.reference.pages import write_reference
 from tests.tools.reference.registries import write_checkers
 
@@ -17,7 +17,7 @@ ROOT = Path(__file__).parents[2]
 
 MADE: dict[str, Callable[[str], str]] = {
     "reference/checkers.md": write_checkers,
-    "reference/raft-tests.md": raft_rules_table.write_rules,
+    "reference/raft-tests.md": raft_tests_table.write_tests,
     "results/atlas-bugs.md": bug_page.write_bugs,
 }
 """By page, what it is to be, given what it is."""

@@ -57,7 +57,7 @@ def _hand_over_twice(stage: Stage) -> str | None:
     def is_vote_request_held() -> bool:
         return any(message["rule"] == hold_votes and message["kind"] == "MsgVote" for message in stage.monitor.held())
 
-    stage.until(is_vote_request_held, f"{second} standing", 5.0)
+    stage.until(is_vote_request_held, f"a campaign of {second}", 5.0)
 
     # The first target wins with the old leader's vote. With the bug, the second one then gets that vote, too.
     stage.monitor.remove(hold_transfer)

@@ -5,7 +5,7 @@ The learner still has no vote in Raft. But etcd now accepts a second learner, al
 
 from functools import partial
 
-from raftmon.adapters.etcd.http import call
+from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
@@ -22,7 +22,7 @@ SCENARIO = Scenario(
 
 def play(stage: Stage) -> str | None:
     """Add a learner that never starts, update its address, list the members, and add another learner."""
-    ask = partial(call, stage.etcd("n1").target, timeout_s=5.0)
+    ask = partial(Endpoint(stage.etcd("n1").target).post, timeout_s=5.0)
     stage.add("n4", learner=True, start=False)
     stage.write("n1", "x", 1)  # so that n1 has applied the addition
     learner = next(member for member in ask("cluster/member/list", {})["members"] if member.get("isLearner"))

@@ -350,5 +350,6 @@ CODEC = Codec(
         founding_term=1,
         stores_before=("MsgVote", "MsgPreVote"),
         heartbeats_match=True,
+        shows_snapshots=True,
     ),
 )

@@ -12,13 +12,19 @@ from typing import Any
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Authentication
-from raftmon.adapters.etcd.endpoint import find_endpoint
+from raftmon.adapters.etcd.endpoint import find_endpoint, wants_user
 from raftmon.adapters.etcd.features.keyspace import check_hashes
 from raftmon.adapters.etcd.features.streams import WatchStream
-from raftmon.adapters.etcd.http import wants_user
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import REQUEST_S, Feature, Occurrence, await_response, await_result, sending_once
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.server_features.features import (
+    REQUEST_S,
+    Feature,
+    Occurrence,
+    await_response,
+    await_result,
+    sending_once,
+)
 from raftmon.setup.topology import Host
 
 _KEYS = ("a", "b", "c")

@@ -16,9 +16,9 @@ from raftmon.adapters.etcd.features.wording import name_keys
 from raftmon.adapters.etcd.observer import ASK_S, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests
 from raftmon.adapters.etcd.requests import read_contents
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import REQUEST_S, await_response
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.server_features.features import REQUEST_S, await_response
 from raftmon.search import NotDone
 
 _TTL_S = 3600

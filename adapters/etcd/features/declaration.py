@@ -13,10 +13,9 @@ from raftmon.adapters.etcd.features.background import WatchersAndLeases
 from raftmon.adapters.etcd.features.key_features import Compaction, RandomTransactions, Watches
 from raftmon.adapters.etcd.features.leases import Leases
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
-from raftmon.adapters.etcd.scripts import matrix, operations, regressions
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import REQUEST_S, FeatureSet, LogFiles, scale_limit_s, sending_once
-from raftmon.driver.testing.member_feature import MemberFeature
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.server_features.features import REQUEST_S, FeatureSet, LogFiles, scale_limit_s, sending_once
+from raftmon.driver.testing.server_features.member_feature import MemberFeature
 from raftmon.setup.topology import Host
 
 _FLAGS = (
@@ -83,5 +82,9 @@ FEATURES = FeatureSet(
     log_files=_LOG_FILES,
     kept_entries=lambda adapter: adapter.kept_entries,
     left_out="mixed versions, proxies, and large stores",
-    scripts={"requests": matrix.list_tests, "operations": operations.list_tests, "regressions": regressions.list_tests},
+    scripts={
+        "requests": "raftmon.adapters.etcd.scripts.matrix:list_tests",
+        "operations": "raftmon.adapters.etcd.scripts.operations:list_tests",
+        "regressions": "raftmon.adapters.etcd.scripts.regressions:list_tests",
+    },
 )

@@ -7,16 +7,16 @@ from collections.abc import Mapping
 from random import Random
 from typing import Any
 
+from raftmon.adapters.api_spec import draw_value
 from raftmon.adapters.etcd.features.keyspace import Keyspace, await_current, check_hashes
 from raftmon.adapters.etcd.features.streams import check_half_closed_stream, check_slow_client
 from raftmon.adapters.etcd.features.watchers import Watchers
 from raftmon.adapters.etcd.features.wording import name_revisions
 from raftmon.adapters.etcd.requests import API
 from raftmon.adapters.etcd.semantics import ORDERS, TO_THE_END
-from raftmon.driver.search.api.generator import draw_value
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import Feature, Occurrence
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.server_features.features import Feature, Occurrence
 from raftmon.setup.topology import Host
 
 _DRAWN_WRITES = 20

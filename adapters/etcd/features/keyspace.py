@@ -14,10 +14,10 @@ from raftmon.adapters.etcd.observer import ASK_S, member_api
 from raftmon.adapters.etcd.request_client import WATCH_S, EtcdRequests
 from raftmon.adapters.etcd.requests import API, read_contents
 from raftmon.driver.quantities import enumerated
-from raftmon.driver.search.api.model import PossibleStates
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import REQUEST_S, await_response, sending_once
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.server_features.api_model import PossibleStates
+from raftmon.driver.testing.server_features.features import REQUEST_S, await_response, sending_once
 from raftmon.setup.topology import Host
 from raftmon.setup.util.waiting import until
 

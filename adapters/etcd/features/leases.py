@@ -12,15 +12,15 @@ from raftmon.adapters.etcd.features.key_features import KeyFeature
 from raftmon.adapters.etcd.features.keyspace import ask_gateway, await_current
 from raftmon.adapters.etcd.features.wording import name_keys
 from raftmon.adapters.raft_traits import traits_of
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import (
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.outcomes import Undecided
+from raftmon.driver.testing.server_features.features import (
     REQUEST_S,
     Occurrence,
     await_response,
     scale_limit_s,
 )
-from raftmon.driver.testing.outcomes import Undecided
 from raftmon.setup.topology import Host
 from raftmon.setup.util.waiting import until
 

@@ -12,14 +12,14 @@ from typing import Any
 import grpc
 from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 
-from raftmon.adapters.etcd.api import open_channel
+from raftmon.adapters.etcd.channels import open_channel
 from raftmon.adapters.etcd.endpoint import find_endpoint, make_metadata
 from raftmon.adapters.etcd.features.keyspace import Keyspace
 from raftmon.adapters.etcd.features.wording import name_revisions
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import scale_limit_s
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
 from raftmon.driver.testing.outcomes import NotSetUp, Undecided
+from raftmon.driver.testing.server_features.features import scale_limit_s
 from raftmon.setup.topology import Host
 
 _STREAM_S = 30.0

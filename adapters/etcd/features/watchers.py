@@ -11,13 +11,12 @@ from typing import Any
 
 from raftmon.adapters.etcd.endpoint import find_endpoint
 from raftmon.adapters.etcd.features.wording import compare_properties, name_revisions
-from raftmon.adapters.etcd.observer import MemberWatch, ObservedEvent
-from raftmon.driver.search.api.findings import short
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import Occurrence, await_result, scale_limit_s
+from raftmon.adapters.etcd.observer import MemberWatch, ObservedEvent, find_disagreements
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
 from raftmon.driver.testing.outcomes import NotSetUp, Undecided
-from raftmon.setup.util.grouping import group_pairs
+from raftmon.driver.testing.server_features.api_findings import short
+from raftmon.driver.testing.server_features.features import Occurrence, await_result, scale_limit_s
 from raftmon.setup.util.waiting import until
 
 _DELIVERY_S = 20.0
@@ -25,10 +24,6 @@ _DELIVERY_S = 20.0
 _OVERTAKEN_S = 2.0
 """How long a watcher may lack events that a later watcher at its member has got."""
 _PROPERTIES = ("value", "create revision", "version", "lease")
-
-
-def _group(changes: Iterable[ObservedEvent]) -> dict[int, list[ObservedEvent]]:
-    return group_pairs((change.revision, change) for change in list(changes))
 
 
 def _has_resumed(watch: MemberWatch, connections: int) -> bool:
@@ -123,7 +118,7 @@ class Watchers:
             if watch.member.name in occurrence.restarted:
                 await_result(self._cluster, partial(_has_resumed, watch, connections), f"{watch.name} did not resume")
             elif watch.connections != connections and not watch.skipped:
-                raise NotSetUp(f"{watch.name} lost its stream, so it did not meet the event")
+                raise NotSetUp(f"{watch.name} lost its stream, so it missed the event")
             self._connections[watch] = watch.connections
 
     def check(
@@ -136,7 +131,8 @@ class Watchers:
         self._whole = self._check_each(
             self._whole, lambda watch: self._check_whole(watch, last, events, covered.get(watch.member.name, ()))
         )
-        reference = self._compare(self._whole, last)
+        _check_agreement(self._whole, last)
+        reference = _merge_events(self._whole, last)
         if self._whole:
             self._partial = self._check_each(self._partial, lambda watch: self._check_partial(watch, reference, last))
 
@@ -145,7 +141,7 @@ class Watchers:
         watches = self._open("new watcher", self._first)
         try:
             sound = self._check_each(watches, lambda watch: self._check_whole(watch, last, events))
-            self._compare([*self._whole, *sound], last)
+            _check_agreement([*self._whole, *sound], last)
         finally:
             for watch in watches:
                 watch.close()
@@ -182,7 +178,7 @@ class Watchers:
                     return
 
         self._probe()
-        has_missed = has_passed(revision, limit_s) and revision not in watch.events
+        has_missed = has_passed(revision, limit_s) and revision not in watch.group_by_revision()
         if not (has_missed or watch.wrong or (_is_at_compaction(watch, revision) and watch.next > revision)):
             raise Undecided(f"{watch.member.name} sent revision {revision} to no watcher within {limit_s:.0f} s")
 
@@ -194,12 +190,12 @@ class Watchers:
         self._check_with_model(watch, events)
 
         compacted = {revision for skipped in watch.skipped for revision in skipped}
-        if missed := set(range(self._first, last + 1)) - compacted - _group(watch.changes).keys():
+        if missed := set(range(self._first, last + 1)) - compacted - watch.group_by_revision().keys():
             remark = ", which its snapshot covered" if missed <= set(covered) else ""
             raise Anomaly("missed events", f"{watch.name} missed {name_revisions(missed)}{remark}")
 
     def _check_with_model(self, watch: MemberWatch, events: Sequence[Sequence[Any]]) -> None:
-        received = _group(watch.changes)
+        received = watch.group_by_revision()
         expected = defaultdict(list)
         for revision, is_delete, key, value in events:
             expected[revision].append((_name_event(is_delete, key), value))
@@ -220,22 +216,6 @@ class Watchers:
             symptom = "missed delete at compaction" if is_compacted and missed and set(missed) <= deletes else ""
             raise Anomaly(symptom or "wrong events", f"{watch.name} {_describe_difference(actual, wanted)} {place}")
 
-    @staticmethod
-    def _compare(watches: Sequence[MemberWatch], last: int) -> list[ObservedEvent]:
-        """Require the same events in the same order from all watchers that got a revision. Return the events."""
-        first_seen: dict[int, tuple[str, list[ObservedEvent]]] = {}
-        for watch in watches:
-            for revision, changes in _group(watch.changes).items():
-                other, expected = first_seen.setdefault(revision, (watch.name, changes))
-                if revision > last or changes == expected:
-                    continue
-                has_same_events = sorted(changes) == sorted(expected)
-                how = "in another order" if has_same_events else "differently"
-                text = f"{watch.name} got the events of revision {revision} {how} than {other}: "
-                text += _contrast(changes, expected)
-                raise Anomaly("order of events" if has_same_events else "wrong events", text)
-        return [change for revision in sorted(first_seen) if revision <= last for change in first_seen[revision][1]]
-
     def _check_partial(self, watch: MemberWatch, reference: Sequence[ObservedEvent], last: int) -> None:
         expected = [change for change in reference if watch.selects(change)]
         if expected:
@@ -249,6 +229,26 @@ class Watchers:
         if received != list(expected):
             raise Anomaly("wrong events", f"{watch.name} got {_describe(received)}, not {_describe(expected)}")
         _check_previous(watch, received)
+
+
+def _check_agreement(watches: Sequence[MemberWatch], last: int) -> None:
+    """Require the same events in the same order from all watchers that got a revision, up to ``last``."""
+    for revision, lists in find_disagreements(watches):
+        (other, expected), *rest = [(name, changes) for name, changes in lists.items() if changes]
+        for name, changes in rest:
+            if revision <= last and changes != expected:
+                has_same_events = sorted(changes) == sorted(expected)
+                how = "in another order" if has_same_events else "differently"
+                text = (
+                    f"{name} got the events of revision {revision} {how} than {other}: {_contrast(changes, expected)}"
+                )
+                raise Anomaly("order of events" if has_same_events else "wrong events", text)
+
+
+def _merge_events(watches: Sequence[MemberWatch], last: int) -> list[ObservedEvent]:
+    """Return the events up to ``last`` of watchers that agree. Each may have skipped some after a compaction."""
+    merged = {revision: changes for watch in watches for revision, changes in watch.group_by_revision().items()}
+    return [change for revision in sorted(merged) if revision <= last for change in merged[revision]]
 
 
 def _is_at_compaction(watch: MemberWatch, revision: int) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
-from raftmon.driver.search.api.findings import fits, short
+from raftmon.driver.testing.server_features.api_findings import fits, short
 
 _MAX_NAMED = 4
 _PROPERTIES = ("value", "create revision", "mod revision", "version", "lease")

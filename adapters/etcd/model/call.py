@@ -9,7 +9,7 @@ from typing import Any
 from google.protobuf import text_format
 
 from raftmon.adapters.etcd.model.operations import kind_of, walk
-from raftmon.driver.search.api.findings import short
+from raftmon.driver.testing.server_features.api_findings import short
 
 ANONYMOUS = "no token"
 FORGER = "an invalid token"

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from raftmon.driver.search.api.findings import short
+from raftmon.driver.testing.server_features.api_findings import short
 
 Expected = dict[str, Any]
 """The fields of a response. A value is a scalar, a ``Condition``, the fields of a message, None for a message that is

@@ -6,7 +6,7 @@ from raftmon.adapters.etcd.model.accounts import READ, READWRITE, ROOT, WRITE
 from raftmon.adapters.etcd.scripts.session import PASSWORD, Session
 from raftmon.adapters.etcd.scripts.watching import Watching
 from raftmon.adapters.etcd.settings import PEER_PORT
-from raftmon.driver.testing.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
 from raftmon.setup.util.waiting import until
 
 ALL_KEYS = {"key": b"\0", "range_end": b"\0"}

@@ -15,9 +15,9 @@ from raftmon.adapters.etcd.model.membership import CORRUPT, NOSPACE
 from raftmon.adapters.etcd.scripts.administration import USERS
 from raftmon.adapters.etcd.scripts.session import Session
 from raftmon.driver.analysis.anomalies.known_bugs import Precondition
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.features import await_result, require_no_crash
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
 from raftmon.driver.testing.outcomes import RuleBroken
+from raftmon.driver.testing.server_features.features import await_result, require_no_crash
 
 SNAPSHOT_COUNT = 50
 _STOP_TIMEOUTS = 4  # etcd waits in turn for its clients, its successor and its peers

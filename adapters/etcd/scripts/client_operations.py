@@ -21,7 +21,7 @@ from raftmon.adapters.etcd.scripts.watching import Watching
 from raftmon.adapters.tls_identity import TlsIdentity
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
-from raftmon.driver.testing.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.setup.util.waiting import attempt
 
@@ -205,11 +205,12 @@ def queue_for_lock(session: Session) -> str:
 
         for lease, holder in zip(leases, waiting, strict=True):
             session.await_effect(holder.done, f"client {lease} did not get the free lock")
+            key = holder.result().key  # a wait also ends with an error
             check_nodes(session)
             if any(later.done() for later in waiting[lease:]):
                 raise Anomaly("lock", f"the wait of a client ended while client {lease} held the lock")
             if lease % 2:
-                session.ask("Unlock", key=holder.result().key)
+                session.ask("Unlock", key=key)
             else:
                 session.ask("LeaseRevoke", ID=lease)
     return f"{len(calls)} clients held the lock in turn"

@@ -20,7 +20,7 @@ from raftmon.adapters.etcd.scripts.administration import TESTED_KEYS, check_node
 from raftmon.adapters.etcd.scripts.connection import CallError
 from raftmon.adapters.etcd.scripts.sender import Sender
 from raftmon.adapters.etcd.scripts.session import Session
-from raftmon.driver.testing.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
 from raftmon.setup.util.waiting import attempt
 
 _PAUSE_S = 0.02

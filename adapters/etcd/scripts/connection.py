@@ -14,7 +14,7 @@ import grpc
 from google.protobuf import json_format
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.etcd.api import open_channel
+from raftmon.adapters.etcd.channels import open_channel
 from raftmon.adapters.etcd.endpoint import Endpoint, make_metadata
 from raftmon.adapters.etcd.model.call import ApiCall, Behaviour
 from raftmon.adapters.etcd.services import Method

@@ -12,10 +12,10 @@ from raftmon.adapters.etcd.model.accounts import ROOT
 from raftmon.adapters.etcd.scripts.connection import CallError
 from raftmon.adapters.etcd.scripts.session import PASSWORD, Session
 from raftmon.adapters.etcd.services import Method, read_methods
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import OwnTest, make_judge
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable
+from raftmon.driver.testing.server_features.features import OwnTest, make_judge
 
 _FLAGS = (
     "--bcrypt-cost=4",  # with the default, each login takes 0.1 s of CPU time

@@ -15,9 +15,9 @@ from raftmon.adapters.etcd.scripts.administration import ALL_KEYS, check_nodes, 
 from raftmon.adapters.etcd.scripts.sender import LEASE_S, Sender
 from raftmon.adapters.etcd.scripts.session import Session
 from raftmon.adapters.etcd.scripts.watching import Watching
-from raftmon.driver.testing.features import await_result
-from raftmon.driver.testing.monitor_fixture import TestMonitor
+from raftmon.driver.testing.fixtures.monitor_fixture import TestMonitor
 from raftmon.driver.testing.outcomes import NotSetUp
+from raftmon.driver.testing.server_features.features import await_result
 from raftmon.setup.util.waiting import until
 
 _LARGE_VALUE = bytes(500_000)  # more than a connection buffers

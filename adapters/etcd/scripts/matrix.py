@@ -25,8 +25,8 @@ from raftmon.adapters.etcd.scripts.declaring import declare_test
 from raftmon.adapters.etcd.scripts.sender import Receiver, Sender
 from raftmon.adapters.etcd.scripts.session import Session
 from raftmon.driver.quantities import enumerated
-from raftmon.driver.testing.features import OwnTest
-from raftmon.driver.testing.pairs import cover_pairs
+from raftmon.driver.testing.server_features.features import OwnTest
+from raftmon.driver.testing.server_features.pairs import cover_pairs
 
 Group = Callable[[Sender], None]
 GROUPS = (

@@ -23,7 +23,7 @@ from raftmon.adapters.etcd.scripts.connection import CallError
 from raftmon.adapters.etcd.scripts.sender import Sender
 from raftmon.adapters.etcd.scripts.session import PASSWORD, Session
 from raftmon.adapters.etcd.scripts.watching import Watching
-from raftmon.driver.testing.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.setup.util.waiting import attempt
 

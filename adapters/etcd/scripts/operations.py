@@ -8,7 +8,7 @@ from raftmon.adapters.etcd.scripts import member_operations as members
 from raftmon.adapters.etcd.scripts import storage_operations as storage
 from raftmon.adapters.etcd.scripts.circumstances import SNAPSHOT_COUNT
 from raftmon.adapters.etcd.scripts.declaring import declare_test
-from raftmon.driver.testing.features import OwnTest
+from raftmon.driver.testing.server_features.features import OwnTest
 
 _NO_INITIAL_CHECK = "--experimental-initial-corrupt-check=false"  # it would keep a damaged member from starting
 # etcd 3.5 takes the peers for its initial check from its last snapshot.

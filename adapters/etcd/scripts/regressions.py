@@ -14,14 +14,14 @@ from raftmon.driver.analysis.anomalies.known_bugs import RAFT_CHECKERS, KnownBug
 from raftmon.driver.scenarios.execution import call_play
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, scenarios
 from raftmon.driver.scenarios.stage import Stage
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import (
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken
+from raftmon.driver.testing.server_features.features import (
     OwnTest,
     make_judge,
     require_no_crash,
 )
-from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken
 
 LEFT_OUT = {
     "etcd-19557": "it needs a second release",
@@ -67,7 +67,7 @@ def _play(bug: KnownBug, loaded: LoadedScenario, cluster: TestCluster) -> str:
 def _require_no_other_crash(bug: KnownBug, cluster: TestCluster) -> None:
     """Raise RuleBroken for a crash that is not the bug's, even if the scenario has taken it for its symptom."""
     for death in cluster.inner.lives.list_deaths():
-        if death.exit_code != 0 and not bug.excuses_crash(death.last_word):
+        if death.exit_code != 0 and not bug.exempts_crash(death.last_word):
             raise RuleBroken(f"in the scenario {bug.name}, {death.describe_with_log()}")
 
 

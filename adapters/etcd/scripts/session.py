@@ -22,11 +22,11 @@ from raftmon.adapters.etcd.model.server import Prediction, ServerModel
 from raftmon.adapters.etcd.scripts.connection import CallError, Connection
 from raftmon.adapters.etcd.services import Method
 from raftmon.driver.analysis.anomalies.known_bugs import Precondition
-from raftmon.driver.testing.anomalies import Anomaly, AnomalyJudge
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import REQUEST_S, await_result, require_no_crash, scale_limit_s
-from raftmon.driver.testing.first_try import find_excuse, mark_if_suspicious
+from raftmon.driver.testing.fixtures.anomalies import Anomaly, AnomalyJudge
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.fixtures.first_try import find_excuse, mark_if_suspicious
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken
+from raftmon.driver.testing.server_features.features import REQUEST_S, await_result, require_no_crash, scale_limit_s
 from raftmon.setup.util.waiting import attempt, until
 
 T = TypeVar("T")
@@ -197,7 +197,7 @@ class Session:
 
         if self.model.accounts != accounts:
             self._forget_tokens(call)
-        self._note_entry(call, response)
+        self._note_entry(call, response, sent_ns)
         return response
 
     def _check_refusal(self, call: ApiCall, error: Exception, sent_ns: int) -> None:
@@ -262,14 +262,25 @@ class Session:
         elif call.method in ("UserDelete", "UserChangePassword"):
             self._tokens.pop(call.request.name, None)
 
-    def _note_entry(self, call: ApiCall, response: Any) -> None:
+    def _note_entry(self, call: ApiCall, response: Any, sent_ns: int) -> None:
         if call.method == "Authenticate" and response is not None:
             self._tokens[call.request.name] = response.token, time.monotonic()
         if call.method == "MoveLeader" and call.node != self.leader and response is not None:
-            self._await_leader()
+            self._require_successor(call, sent_ns)
         elif call.route is Route.LOG and self.model.membership.leader:
             self._current = self._current & {call.node} if response is None else {call.node}
             self._lag_only_keys = self._current | (self._lag_only_keys if kind_of(call.request) else set())
+
+    def _require_successor(self, transfer: ApiCall, sent_ns: int) -> None:
+        """Require that all members follow the target of a MoveLeader that has succeeded."""
+        target = self.leader
+        self._await_leader()
+        if self.leader == target:
+            return
+        failure = f"{transfer.node} accepted {transfer}, and then {self.leader} led instead of {target}"
+        if excuse := find_excuse(self.cluster, sent_ns, self.model.membership.nodes):
+            raise NotSetUp(f"{failure}, but {excuse}")
+        raise Anomaly("MoveLeader without effect", failure)
 
     def _list_deciding(self, call: ApiCall) -> set[str]:
         """Return the nodes that must have applied all entries if a call is to have the model's outcome."""

@@ -7,7 +7,7 @@ from raftmon.adapters.etcd.scripts.administration import ALL_KEYS, check_nodes, 
 from raftmon.adapters.etcd.scripts.circumstances import await_exit, crash, restart_with
 from raftmon.adapters.etcd.scripts.session import Session
 from raftmon.adapters.etcd.scripts.watching import Watching
-from raftmon.driver.testing.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
 from raftmon.driver.testing.outcomes import NotSetUp
 
 REQUEST_BYTES = 1536 * 1024  # etcd's default limit

@@ -12,7 +12,7 @@ from raftmon.adapters.etcd.model.call import ApiCall
 from raftmon.adapters.etcd.model.outcome import compare
 from raftmon.adapters.etcd.scripts.connection import CallError, Stream
 from raftmon.adapters.etcd.scripts.session import Session
-from raftmon.driver.testing.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
 
 ALL_WATCHERS = -1
 

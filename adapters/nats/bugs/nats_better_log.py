@@ -40,7 +40,7 @@ VOTE_RESULT = """SELECT CASE WHEN answer.reject THEN ?3 || ' refused its vote in
     WHERE asked.grp = ?1 AND asked.kind = 'MsgVote' AND asked.source = ?2 AND asked.target = ?3 AND asked.log_term > ?4
         AND NOT EXISTS (SELECT 1 FROM messages WHERE grp = ?1 AND kind = 'MsgVote' AND source = ?3
             AND term >= asked.term AND id < asked.id)
-    ORDER BY asked.id LIMIT 1"""  # a node that stands in that term refuses by right
+    ORDER BY asked.id LIMIT 1"""  # a candidate of that term refuses by right
 
 
 def play(stage: Stage) -> str | None:

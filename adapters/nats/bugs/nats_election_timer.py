@@ -1,7 +1,7 @@
 """nats-server before 2.9.15 puts its next election off for every vote request, also for one that it refuses.
 
 A node whose log is behind asks again and again and cannot win; the node that could win waits each time from scratch.
-Since 2.9.15 that node stands at once; since 2.10.16 a refused request puts nothing off.
+Since 2.9.15 that node campaigns at once; since 2.10.16 a refused request puts nothing off.
 """
 
 from raftmon.adapters.nats.group import leader_of, stream_group
@@ -50,7 +50,7 @@ def play(stage: Stage) -> str | None:
         stage.cluster.heal()
         stage.cluster.start(*stage.nodes)
         stage.cluster.wait_healthy()
-    raise CouldNotSetUp(f"in {ROUNDS} attempts, no vote request came before the other follower stood by itself")
+    raise CouldNotSetUp(f"in {ROUNDS} attempts, no vote request came before the other follower campaigned by itself")
 
 
 def _kill_leader(stage: Stage, number: int) -> str | None:
@@ -69,7 +69,7 @@ def _kill_leader(stage: Stage, number: int) -> str | None:
     # Look for a vote request of the lagging node between the other's last contact with the leader and its campaign.
     contact_ns = int(stage.ask_wire(LAST_CONTACT_TIME, group, leader, other))
     campaign_ns = stage.until(
-        lambda: stage.ask_wire(FIRST_CAMPAIGN_TIME, group, other, contact_ns), f"{other} standing for election", 60.0
+        lambda: stage.ask_wire(FIRST_CAMPAIGN_TIME, group, other, contact_ns), f"a campaign of {other}", 60.0
     )
     request_ns = stage.ask_wire(LAST_VOTE_REQUEST_TIME, group, behind, other, contact_ns, campaign_ns)
     if request_ns is None:
@@ -82,7 +82,7 @@ def _kill_leader(stage: Stage, number: int) -> str | None:
     if since_contact_s < BEYOND_ELECTION_TIMEOUT_S:
         return None  # an ordinary timeout explains the delay as well
     return (
-        f"{other} stood {since_contact_s:.1f} s after it last heard {leader}, and "
+        f"{other} campaigned {since_contact_s:.1f} s after it last heard {leader}, and "
         f"{since_request_s:.1f} s after the last vote request "
         f"of {behind}, whose log is behind"
     )

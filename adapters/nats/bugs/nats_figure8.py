@@ -8,7 +8,7 @@ from raftmon.adapters.nats.group import LAST_DROPPED_INDEX, leader_of, led_term,
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
-    seen="on the wire, the commit index rises to an entry of an earlier term (rule commit_own_term)",
+    seen="on the wire, the commit index rises to an entry of an earlier term (property commit_own_term)",
     needs="a leader whose last entry reached no follower leads again, and its first own entry is lost",
     affected=("nats@2.10.27", "nats@2.9.10"),
     why_no_control="from 2.11.5 on it cannot be triggered this way: nats-late-ack has a control",

@@ -58,7 +58,7 @@ def play(stage: Stage) -> str | None:
     stage.until(lambda: stage.ask_wire(HELD_ACK, group, follower, leader, index), "the answer that is held", 5.0)
 
     # Have the leader elected again, and drop all that it replicates in its new term.
-    stage.until(lambda: stage.ask_wire(CAMPAIGN_AFTER_TERM, group, other, term), f"{other} standing for election", 30.0)
+    stage.until(lambda: stage.ask_wire(CAMPAIGN_AFTER_TERM, group, other, term), f"a campaign of {other}", 30.0)
     stage.monitor.add(f"{leader}->* (MsgApp or MsgHeartbeat) {in_group} and term > {term} drop")
     stage.monitor.remove(partition)  # its log is behind: it deposes the leader, and can only vote for it
     stage.until(lambda: led_term(stage, group, leader) > term, f"{leader} elected again", 60.0)

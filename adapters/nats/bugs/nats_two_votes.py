@@ -52,7 +52,7 @@ def play(stage: Stage) -> str | None:
         stage.monitor.heal()
         stage.cluster.heal()
         stage.cluster.wait_healthy()
-    raise CouldNotSetUp(f"in {ROUNDS} attempts, the second candidate stood before the voter was back")
+    raise CouldNotSetUp(f"in {ROUNDS} attempts, the second node campaigned before the voter was back")
 
 
 def _vote_and_forget(stage: Stage) -> str | None:
@@ -79,7 +79,7 @@ def _vote_and_forget(stage: Stage) -> str | None:
     # The voter restarts without its unsynced data. The second candidate then times out, and asks for the same vote.
     with stage.cluster.fault("power-cut", node=voter) as effect:
         stage.cluster.isolate(first_candidate)
-        stage.monitor.add(f"{voter}->{second_candidate} {in_group} drop")  # else it may stand itself
+        stage.monitor.add(f"{voter}->{second_candidate} {in_group} drop")  # else it may campaign itself
 
     def find_second_vote() -> tuple[int, bool] | None:
         """The term of the second candidate's first request that was answered, and whether it has that vote."""

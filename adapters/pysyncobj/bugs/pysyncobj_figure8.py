@@ -7,7 +7,7 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
-    seen="on the wire, the commit index rises to an entry of an earlier term (rule commit_own_term)",
+    seen="on the wire, the commit index rises to an entry of an earlier term (property commit_own_term)",
     needs="a leader with unreplicated entries, deposed by a forged MsgVote, leads again; its first own entry is lost",
     affected=("pysyncobj@0.3.11",),
     control=("pysyncobj@0.3.17",),

@@ -3,7 +3,7 @@
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
-    seen="on the wire, a node is in an earlier term after the restart (rule term_remembered)",
+    seen="on the wire, a node is in an earlier term after the restart (property term_remembered)",
     needs="all nodes restart at once, after a forged MsgVote raised the term",
     affected=("pysyncobj@0.3.11",),
     control=("pysyncobj@0.3.17",),

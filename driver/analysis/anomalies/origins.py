@@ -1,4 +1,4 @@
-"""Finds the mistake behind a broken rule of elections, in the messages that preceded the violation."""
+"""Finds the mistake behind a broken property of elections, in the messages that preceded the violation."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from raftmon.driver.storage.output_kinds import refuse_existing
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.run_folder import CONFIG, LIVE, REPLACEABLE, RunFolder
+from raftmon.driver.storage.run_folder import CONFIG, LIVE, PLOTS, REPLACEABLE, RunFolder
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.atomic_write import written_whole
@@ -43,6 +43,10 @@ def pack(folder: RunFolder, target: Path, *, private_data: bool = False) -> tupl
                 from raftmon.driver.analysis.exports.pcapng import write_commented_capture
 
                 write_commented_capture(None, folder.packets, shared.folder.packets, blank=True)
+            if (folder.path / PLOTS).exists():  # they are drawn again, because the history may be private
+                from raftmon.driver.analysis.report.plots import write_plots
+
+                write_plots(Recording(shared.folder))
         return _write_zip(shared.folder, target)
 
 

@@ -9,9 +9,11 @@ import contextlib
 import csv
 import itertools
 import sqlite3
+import warnings
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from operator import itemgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -19,7 +21,9 @@ import msgspec
 import orjson
 
 from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS
+from raftmon.driver.analysis.messages.whole_entries import WholeEntries
 from raftmon.driver.histories.history import NEVER, OUTCOMES
+from raftmon.driver.quantities import counted
 from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.output_kinds import has_content
@@ -30,6 +34,7 @@ from raftmon.monitor.raft.message import text_of as message_text
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.atomic_write import written_whole
 from raftmon.setup.util.json_lines import json_lines
+from raftmon.setup.util.records import DamageWarning
 
 if TYPE_CHECKING:
     from raftmon.driver.analysis.logs.grid import LogGrid
@@ -43,7 +48,8 @@ ENTRY_COLUMNS = (
     "at_s", "message", "leader", "group", "log_index", "term", "op", "key", "value", "value_size", "request", "detail",
 )  # fmt: skip
 _ENTRIES = """
-    SELECT time_ns, MIN(m.id), source, grp, e.log_index, e.term, operation, key, value, value_size, request_id, detail
+    SELECT time_ns, MIN(m.id), source, grp, e.log_index, e.term, operation, key, value, value_size, request_id, detail,
+        position, part
     FROM (SELECT *, position - MIN(position) OVER (PARTITION BY message, log_index) AS place FROM entries) e
     JOIN messages m ON m.id = e.message WHERE kind = 'MsgApp' GROUP BY grp, e.log_index, e.term, place, part
     ORDER BY grp, e.log_index, e.term, place, part
@@ -102,9 +108,28 @@ class RunRows:
     def entries(self) -> Iterator[tuple[Any, ...]]:
         """Yield rows of ``ENTRY_COLUMNS`` by group, index and term. Raises as ``messages`` does."""
         with _read_messages(self.recording) as record:
-            for time_ns, *head, value, size, request, detail in record.execute(_ENTRIES):
-                text = None if value is None else message_text(value)
-                yield (time_ns - self.recording.zero_ns) / 1e9, *head, text, size, request, detail
+            rows = record.execute(_ENTRIES).fetchall()
+            long_values = self._read_long_values(rows)
+        for time_ns, message, *head, value, size, request, detail, position, part in rows:
+            value = long_values.get((message, position, part), value)
+            text = None if value is None else message_text(value)
+            yield (time_ns - self.recording.zero_ns) / 1e9, message, *head, text, size, request, detail
+
+    def _read_long_values(self, rows: Sequence[sqlite3.Row]) -> dict[tuple[int, int, int], bytes | None]:
+        """Return the values that are cut in rows of ``_ENTRIES``, by message, position and part.
+
+        One that the packets lack is None, with a warning: a search of its beginning would pass for one of the whole.
+        """
+        entries = WholeEntries(self.recording)
+        cut = [(row[1], row["position"], row["part"]) for row in rows if row["value_size"] > len(row["value"] or b"")]
+        values: dict[tuple[int, int, int], bytes | None] = {}
+        for message, places in itertools.groupby(sorted(cut), itemgetter(0)):
+            operations = entries.read_operations(message)
+            values |= {place: None if operations is None else operations[place[1:]].value for place in places}
+        if missing := sum(value is None for value in values.values()):
+            text = f"raftmon left out {counted(missing, 'value')} that it cannot read from the run's packets"
+            warnings.warn(text, DamageWarning, stacklevel=1)
+        return values
 
     def events(self) -> Iterator[tuple[Any, ...]]:
         """Yield rows of ``EVENT_COLUMNS`` from events.jsonl. Lines that are incomplete or have no time are left out."""

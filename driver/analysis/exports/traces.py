@@ -156,12 +156,12 @@ def write_spans(value: dict[str, Any], target: Path) -> int:
     return len(trace["spans"])
 
 
-def jaeger(rows: RunRows) -> dict[str, Any]:
+def jaeger(rows: RunRows, run_path: Path) -> dict[str, Any]:
     """Return the spans of ``otlp`` in the format that Jaeger's UI opens (*Search*, *Upload*), with times in µs.
 
     Format: jaeger ``model/json/model.go``.
     """
-    resource = otlp(rows)["resourceSpans"][0]
+    resource = otlp(rows, run_path)["resourceSpans"][0]
     spans = resource["scopeSpans"][0]["spans"]
     tags = _tags(resource["resource"]["attributes"])
     service = next(tag["value"] for tag in tags if tag["key"] == "service.name")
@@ -202,11 +202,14 @@ def _tags(attributes: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return tags
 
 
-def otlp(rows: RunRows) -> dict[str, Any]:
-    """Return the run as an ExportTraceServiceRequest, in its JSON encoding."""
+def otlp(rows: RunRows, run_path: Path) -> dict[str, Any]:
+    """Return the run as an ExportTraceServiceRequest, in its JSON encoding.
+
+    ``run_path`` names the run, because the rows of a private run come from a temporary copy.
+    """
     resource = {
         "service.name": f"raftmon {rows.recording.settings.system}".strip(),
-        "raftmon.run": str(rows.recording.folder.path),
+        "raftmon.run": str(run_path),
         "raftmon.verdict": rows.recording.results.valid.value,
     }
     return {

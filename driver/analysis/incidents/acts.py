@@ -55,7 +55,7 @@ def list_acts(account: Account, packets: Packets) -> Iterator[Obstacle]:
 
 
 def _is_harmless(fault: FaultRecord) -> bool:
-    """Whether a fault met nothing, or is too slight for an outage."""
+    """Whether a fault had no effect, or is too slight for an outage."""
     if fault.delay_s is not None and (fault.is_setup or fault.delay_s * 1e9 <= HARMLESS_NS):
         return True
     if fault.verdict == "inconclusive" and not fault.cuts and not fault.mechanisms.isdisjoint(_INSIDE_NODES):
@@ -150,12 +150,15 @@ def _list_unmeasured(account: Account, fault: FaultRecord) -> Iterator[Obstacle]
 
 
 def _may_have_made(fault: FaultRecord, hold: LinkHold) -> bool:
-    """Whether a fault can have caused a hold: their times, links, mechanisms and kinds of message match."""
+    """Whether a fault can have caused a hold: their times, links, mechanisms, rules and kinds of message match."""
     if fault.kinds and hold.effect in REMOVALS and hold.kind not in fault.kinds:
         return False
     is_meanwhile = fault.overlaps(hold.start_ns - MOMENT_NS, hold.last_ns + MOMENT_NS)
+    is_named = any(fault.id == f"rule {name}" for name in hold.rules)
     if hold.effect is RuleEffect.OTHER:  # an action with words of its own may have any mechanism
-        return is_meanwhile and any(fault.id == f"rule {name}" for name in hold.rules)
+        return is_meanwhile and is_named
+    if fault.is_rule and hold.rules and not is_named:
+        return False
     is_on_link = not fault.affected_links or hold.link in fault.affected_links
     mechanisms = (Mechanism.RATE,) if hold.is_of_rate else _ON_PACKETS.get(hold.effect, _ON_MESSAGES)
     return is_meanwhile and is_on_link and fault.may_act(hold.link.split("->"), mechanisms)

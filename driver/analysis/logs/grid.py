@@ -33,6 +33,9 @@ class NodeLog(NamedTuple):
     is_open: bool
     spans: Spans
 
+    def __repr__(self) -> str:
+        return f"<{self.node} {self.role} term {self.term} commit {self.commit} last_index {self.last_index}>"
+
     def term_at(self, index: int) -> int | None:
         """Return the term of an entry, or None if the log lacks it or its term is unknown."""
         return (find_term(self.spans, index) or None) if index <= self.last_index else None

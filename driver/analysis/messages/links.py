@@ -49,7 +49,7 @@ class LinkHold:
     acts: int = 1
     is_total: bool = False
     is_of_rate: bool = False  # a rate limit made it, and no other rule
-    rules: tuple[str, ...] = ()  # that acted on the packets of a hold whose ``effect`` is OTHER
+    rules: frozenset[str] = frozenset()  # that acted on its packets or messages; older recordings name none
 
     @property
     def is_stray_loss(self) -> bool:
@@ -61,13 +61,17 @@ class LinkHold:
         return replace(self, start_ns=self.start_ns + by_ns, last_ns=self.last_ns + by_ns, stop_ns=self.stop_ns + by_ns)
 
 
+def _name_rules(*steps: TreatmentStep) -> frozenset[str]:
+    return frozenset(name for step in steps if step.rule for name in step.rule.split("+"))
+
+
 class LinkFollower:
     """Takes the packets of a capture in their order."""
 
     def __init__(self) -> None:
         self.contacts: list[Contact] = []
         self._holds: list[LinkHold] = []
-        self._newest: dict[tuple[str, RuleEffect, str, bool, bool, tuple[str, ...]], LinkHold] = {}
+        self._newest: dict[tuple[str, RuleEffect, str, bool, bool, frozenset[str]], LinkHold] = {}
         self._drops_in_a_row: dict[str, LinkHold] = {}
         # The first dropped byte, by the key of its acknowledgement.
         self._missing: dict[bytes, tuple[int, LinkHold]] = {}
@@ -115,15 +119,15 @@ class LinkFollower:
         time_ns = packet.time_ns
 
         def begin(step: TreatmentStep) -> LinkHold:
-            times_ns = time_ns, time_ns, time_ns
-            return LinkHold(
-                packet.interface, step.effect, packet.number, *times_ns, kind=step.kind, is_of_rate=step.is_of_rate
-            )
+            hold = LinkHold(packet.interface, step.effect, packet.number, time_ns, time_ns, time_ns, kind=step.kind)
+            hold.is_of_rate, hold.rules = step.is_of_rate, _name_rules(step)
+            return hold
 
         has_data = segment is None or bool(segment.payload or segment.flags & SYN)
         if drop := next((step for step in treatment.steps if step.effect is RuleEffect.DROP_PACKET), None):
             if drops := self._drops_in_a_row.get(packet.interface):
                 drops.last_ns, drops.acts = time_ns, drops.acts + 1
+                drops.rules |= _name_rules(drop)
             else:
                 self._drops_in_a_row[packet.interface] = begin(drop)
             if segment is None or treatment.steps[-1].rejects:  # nothing retransmits it
@@ -131,6 +135,7 @@ class LinkFollower:
             elif has_data:
                 seq, hold = self._missing.setdefault(reverse_key(segment.key), (segment.seq, begin(drop)))
                 hold.last_ns = time_ns
+                hold.rules |= _name_rules(drop)
                 if segment.seq == seq and packet.number != hold.packet:
                     hold.acts += 1
             return True
@@ -138,12 +143,11 @@ class LinkFollower:
         for is_of_rate in (False, True):  # a rate limit gets only the wait in its own queue
             delays = [step for step in treatment.steps if step.delay_ms and step.is_of_rate == is_of_rate]
             if has_data and delays:
-                self._add_wait(begin(delays[0]), time_ns + round(sum(step.delay_ms for step in delays) * 1e6))
+                hold = replace(begin(delays[0]), rules=_name_rules(*delays))
+                self._add_wait(hold, time_ns + round(sum(step.delay_ms for step in delays) * 1e6))
         for step in treatment.steps:
-            if step.effect in REMOVALS or step.effect in _CHANGES:
+            if step.effect in REMOVALS or step.effect in _CHANGES or step.is_custom:
                 self._merge(begin(step))
-            elif step.is_custom:
-                self._merge(replace(begin(step), rules=tuple(step.rule.split("+"))))
         return False
 
     def _add_total(self, drops: LinkHold, passed_ns: int) -> None:
@@ -159,7 +163,8 @@ class LinkFollower:
     def _merge(self, hold: LinkHold) -> None:
         """Add a hold, or extend the one before it. A long wait does not make the short ones around it long."""
         is_severe = hold.longest_ns >= SEVERE_NS and not hold.is_stray_loss
-        key = (hold.link, hold.effect, hold.kind, hold.is_of_rate, is_severe, hold.rules)
+        custom_rules = hold.rules if hold.effect is RuleEffect.OTHER else frozenset()  # their effects may differ
+        key = (hold.link, hold.effect, hold.kind, hold.is_of_rate, is_severe, custom_rules)
         before = self._newest.get(key)
         if before is None or hold.start_ns > before.stop_ns + _REPEAT_NS or hold.start_ns < before.start_ns:
             self._newest[key] = hold
@@ -167,3 +172,4 @@ class LinkFollower:
             return
         before.last_ns, before.stop_ns = max(before.last_ns, hold.last_ns), max(before.stop_ns, hold.stop_ns)
         before.longest_ns = max(before.longest_ns, hold.longest_ns)
+        before.rules |= hold.rules

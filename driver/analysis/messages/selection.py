@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from functools import cache, partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +20,7 @@ from raftmon.driver.analysis.messages.reader import MessageReader, read_member_i
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.trace import WriteTrace
 from raftmon.driver.analysis.messages.unanswered import find_unanswered
+from raftmon.driver.analysis.messages.whole_entries import WholeEntries, describe_undecided
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import (
     count_messages,
@@ -88,10 +90,12 @@ def list_messages(
         preview = RulePreview(query.preview, recording, note)
         wanted = dataclasses.replace(wanted, ids=preview.message_ids)
 
-    rows = _select_rows(recording, wanted, before_wait, follow=query.follow)
+    limit = query.limit if query.limit is not None and query.limit >= 0 else None
+    note_once = cache(note)  # each poll of ``follow`` meets the same messages again
+    decide = partial(_decide, WholeEntries(recording), recording, note_once, limit=None if query.lost else limit)
+    rows = _select_rows(recording, wanted, decide, before_wait, follow=query.follow)
     if query.lost:
         rows = _keep_lost(rows, note)
-    limit = query.limit if query.limit is not None and query.limit >= 0 else None
     rows = _note_if_empty(islice(rows, limit), note, is_dry_run=preview is not None)
     if preview is not None:
         messages = (reader.read(row) | {"would": preview.get_actions(row["id"])} for row in rows)
@@ -113,6 +117,7 @@ def has_final_listing(recording: Recording, query: MessageQuery) -> bool:
     except InputError:
         return False
 
+    wanted = _decide(WholeEntries(recording), recording, doubts.append, wanted, query.limit)
     rows = islice(select_messages(recording.messages, wanted, recording.zero_ns), query.limit)
     messages = list(map(MessageReader(recording).read, rows))
     changes = [operation for message in messages for operation in message["operations"] if operation["member"]]
@@ -163,6 +168,7 @@ def compute_statistics(
 
     wanted = _validate_query(query, recording, note)
     is_selection = wanted != Filter()
+    wanted = _decide(WholeEntries(recording), recording, note, wanted)
     selected = wanted.condition_on_ids(recording.zero_ns)
     extent = find_extent(recording.messages, selected) if is_selection else EVERYTHING
     results = statistics(recording.messages, recording.zero_ns, selected) | {
@@ -230,6 +236,16 @@ def _make_filter(query: MessageQuery, recording: Recording) -> Filter:
     return Filter(query.where, kinds, sender, receiver, query.term, since_ns, until_ns)
 
 
+def _decide(
+    entries: WholeEntries, recording: Recording, note: Callable[[str], None], wanted: Filter, limit: int | None = None
+) -> Filter:
+    """Return a filter for the messages that are known to match, and note how many others may."""
+    decision = entries.decide(wanted, recording.zero_ns or None, limit)
+    if decision.undecided:
+        note(f"warning: {describe_undecided(len(decision.undecided))}")
+    return decision.filter
+
+
 def _note_if_empty(
     rows: Iterator[sqlite3.Row], note: Callable[[str], None], *, is_dry_run: bool
 ) -> Iterator[sqlite3.Row]:
@@ -243,17 +259,23 @@ def _note_if_empty(
 
 
 def _select_rows(
-    recording: Recording, wanted: Filter, before_wait: Callable[[], object], *, follow: bool
+    recording: Recording,
+    wanted: Filter,
+    decide: Callable[[Filter], Filter],
+    before_wait: Callable[[], object],
+    *,
+    follow: bool,
 ) -> Iterator[sqlite3.Row]:
     """Yield the rows that match. With ``follow``, wait for new ones until the recording is finished."""
     forged_shown = 0
     while True:
         finished = is_finished(recording.messages)
         last_id = wanted.after_id
-        forged = select_forged(recording.messages, wanted, recording.zero_ns or None)[forged_shown:]
+        decided = decide(wanted)
+        forged = select_forged(recording.messages, decided, recording.zero_ns or None)[forged_shown:]
         forged_shown += len(forged)
         for row in merge_by_time(
-            select_messages(recording.messages, wanted, zero_ns=recording.zero_ns or None), forged
+            select_messages(recording.messages, decided, zero_ns=recording.zero_ns or None), forged
         ):
             if follow:
                 last_id = max(last_id, row["id"])

@@ -8,10 +8,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from raftmon.driver.analysis.anomalies.collect import RecordedGroup
+from raftmon.driver.analysis.messages.whole_entries import WholeEntries, describe_undecided
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import list_replicating_groups
 from raftmon.monitor.raft.database.query import Filter, select_messages
-from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
+from raftmon.monitor.raft.database.schema import KEPT_VALUE
+from raftmon.monitor.raft.database.store import text_of
 from raftmon.setup.errors import InputError
 
 _INDEX = re.compile(r"index:(\d{1,18})")
@@ -75,23 +77,52 @@ def _list_groups(connection: sqlite3.Connection) -> list[RecordedGroup]:
 
 
 def _has_value(row: sqlite3.Row, value: str | None) -> bool:
-    """Whether an entry has the value: as it is listed, or as a string of JSON. None matches any value."""
-    if value is None:
-        return True
+    """Whether an entry has the value, as far as the database shows. None matches any value."""
     stored = row["value"] or b""
-    return value == text_of(stored) or value.encode(errors="replace")[:KEPT_VALUE] in (stored, stored.strip(b'"'))
+    if value is None or _is_spelled(stored, value):
+        return True
+    return len(stored) == KEPT_VALUE and value.encode(errors="replace").startswith((stored, stored.strip(b'"')))
+
+
+def _is_spelled(data: bytes, value: str) -> bool:
+    """Whether a text names these bytes: as they are listed, or as a string of JSON."""
+    return value == text_of(data) or value.encode(errors="replace") in (data, data.strip(b'"'))
+
+
+def _has_whole_value(entries: WholeEntries, write: LoggedWrite, value: str) -> bool | None:
+    """Whether a write's entry has the value, or its beginning as it is listed. None if only the packets could tell."""
+    for with_values in (False, True):
+        operations = entries.read_operations(write.message, with_values=with_values)
+        if operations is None:
+            return None
+        if any(place[0] == write.position and _is_spelled(each.value, value) for place, each in operations.items()):
+            return True
+    return False
 
 
 def find_write(recording: Recording, text: str, wanted: Filter, note: Callable[[str], None]) -> LoggedWrite:
     """Return the first write that ``text`` names within the times and term of ``wanted``. Raises InputError if none."""
+    entries = WholeEntries(recording)
+    writes, value = _find_candidates(recording, text)
     matches = [
         write
-        for write in _find_candidates(recording, text)
+        for write in writes
         if (wanted.since_ns is None or write.time_ns >= wanted.since_ns)
         and (wanted.until_ns is None or write.time_ns <= wanted.until_ns)
         and wanted.term in (None, write.term)
-        and (wanted.where is None or _is_carried_by(recording.messages, write, wanted.where))
     ]
+    undecided: set[int] = set()
+    if wanted.where is not None:
+        decision = entries.decide(Filter(wanted.where, ids=tuple(write.message for write in matches)), None)
+        undecided.update(decision.undecided)
+        carriers = {row["id"] for row in select_messages(recording.messages, decision.filter)}
+        matches = [write for write in matches if write.message in carriers]
+    if value is not None and len(value.encode(errors="replace")) >= KEPT_VALUE - 1:  # JSON adds a quote
+        results = {write: _has_whole_value(entries, write, value) for write in matches}
+        undecided.update(write.message for write in matches if results[write] is None)
+        matches = [write for write in matches if results[write]]
+    if undecided:
+        note(f"warning: {describe_undecided(len(undecided))}")
     if not matches:
         raise InputError(
             f"--trace {text}: no recorded message carries such a write. Give KEY, KEY=VALUE, index:N of the log, "
@@ -103,16 +134,11 @@ def find_write(recording: Recording, text: str, wanted: Filter, note: Callable[[
     return matches[0]
 
 
-def _is_carried_by(connection: sqlite3.Connection, write: LoggedWrite, where: str) -> bool:
-    """Whether the first message with a write meets a condition."""
-    at_its_time = Filter(where=where, since_ns=write.time_ns, until_ns=write.time_ns)
-    return any(row["id"] == write.message for row in select_messages(connection, at_its_time))
-
-
-def _find_candidates(recording: Recording, text: str) -> list[LoggedWrite]:
+def _find_candidates(recording: Recording, text: str) -> tuple[list[LoggedWrite], str | None]:
+    """Return the writes that ``text`` may name, and the value in it."""
     connection = recording.messages
     if index := _INDEX.fullmatch(text):
-        return find_by_index(connection, int(index[1]))
+        return find_by_index(connection, int(index[1])), None
 
     # A key may contain "=" itself, so each one is tried as the separator.
     readings: list[tuple[str, str | None]] = [(text, None)]
@@ -120,5 +146,5 @@ def _find_candidates(recording: Recording, text: str) -> list[LoggedWrite]:
     for key, value in readings:
         matches = find_by_key(connection, key, value) + find_proposals(connection, key, value)
         if key and matches:
-            return sorted(matches)
-    return []
+            return sorted(matches), value
+    return [], None

@@ -23,6 +23,7 @@ from raftmon.driver.analysis.messages.arrivals import find_arrival, list_copies_
 from raftmon.driver.analysis.messages.formatting import format_context, format_copies, format_operation
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
+from raftmon.driver.analysis.messages.whole_entries import WholeEntries
 from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.contents import count_messages, read_member_names
@@ -55,6 +56,7 @@ class MessageList(TypedDict):
 
     ``entries`` has each entry once, and ``runs`` says which of them each message carries, as in the database.
     If the list ``is_excerpt`` of a live run, more messages may match. Counting them would take ever longer.
+    Of ``undecided`` further messages, only the missing packets could show whether they match.
     """
 
     count: int
@@ -64,6 +66,7 @@ class MessageList(TypedDict):
     entries: list[str]
     runs: list[str]
     is_excerpt: bool
+    undecided: int
 
 
 def pack_all_messages(recording: Recording, zero_ns: int) -> MessageList | None:
@@ -89,21 +92,26 @@ def pack_messages(
     """
     path = recording.database
     if not path.is_file():
-        return MessageList(count=0, listed=0, where=where, messages=[], entries=[], runs=[], is_excerpt=False)
+        return MessageList(
+            count=0, listed=0, where=where, messages=[], entries=[], runs=[], is_excerpt=False, undecided=0
+        )
 
     try:
         with DamageGuard("the list of messages"), closing(recording.open_messages()) as record, uncollected():
             if where:
                 names = RecordedNames(recording, lambda _note: None)
                 parse_where(where, check_name=names.check)
-            condition = Filter(where or None).condition(zero_ns)
+                wanted, undecided = WholeEntries(recording).decide(Filter(where), zero_ns)
+            else:
+                wanted, undecided = Filter(), []
+            condition = wanted.condition(zero_ns)
             moments_ns = [zero_ns + int(at_s * 1e9) for at_s in moments]
             record.execute("CREATE TEMP TABLE listed (id INTEGER PRIMARY KEY)")
             count = _list_excerpt(record, condition, moments_ns) if live else _list_matching(record, condition)
             if count > MAX_MESSAGES:
                 _keep_excerpts(record, moments_ns)
 
-            forged = select_forged(record, Filter(where or None), zero_ns)[-MAX_LIVE_MESSAGES:]
+            forged = select_forged(record, wanted, zero_ns)[-MAX_LIVE_MESSAGES:]
             return MessageList(
                 count=count + len(forged),
                 listed=record.execute("SELECT COUNT(*) FROM listed").fetchone()[0] + len(forged),
@@ -112,6 +120,7 @@ def pack_messages(
                 entries=list(_pack_entry_blocks(record)),
                 runs=list(_pack_run_blocks(record)),
                 is_excerpt=live and count == MAX_LIVE_MESSAGES,
+                undecided=len(undecided),
             )
     except sqlite3.Error as error:
         raise InputError(f"{path} cannot be read ({error}); decode its capture again") from error

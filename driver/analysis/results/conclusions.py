@@ -109,7 +109,7 @@ def list_conclusions(
     labels = [CRASH, KNOWN_CRASH, *_LABELS.values()]
 
     def importance(conclusion: Conclusion) -> tuple[int, bool, int]:
-        # A broken rule of Raft comes first, because what the clients saw is usually its consequence.
+        # A broken property of Raft comes first, because what the clients saw is usually its consequence.
         breaks_raft = conclusion.verdict is Valid.NO and conclusion.checker == INVARIANTS_NAME
         position = labels.index(conclusion.label) if conclusion.label in labels else len(labels)
         return _VERDICT_ORDER[run_verdict].index(conclusion.verdict or Valid.YES), not breaks_raft, position

@@ -185,13 +185,13 @@ def _measure_news_ms(incident: Incident, of_cluster: Sequence[Incident]) -> tupl
     A client that waits for its timeout notices a recovery late. But unless a phase or the cluster's outage says why its
     call was lost, nothing shows that the node has recovered, and the wait counts against the node.
     """
-    excused = {PhaseKind.CLIENTS_STALLED, PhaseKind.CLIENTS_IDLE} if incident.node else {PhaseKind.CLIENTS_STALLED}
+    exempt = {PhaseKind.CLIENTS_STALLED, PhaseKind.CLIENTS_IDLE} if incident.node else {PhaseKind.CLIENTS_STALLED}
     totals_ms = {False: 0.0, True: 0.0}
     for phase in incident.phases:
         told_ms = sum(each.measure_shared_ms(phase.start_s, phase.end_s) for each in of_cluster)
         if incident.node and (told_ms or phase.kind not in _WITHOUT_REASON):
-            excused.add(PhaseKind.CLIENT_TIMEOUT)
-        totals_ms[phase.kind in excused] += phase.ms - told_ms
+            exempt.add(PhaseKind.CLIENT_TIMEOUT)
+        totals_ms[phase.kind in exempt] += phase.ms - told_ms
     return totals_ms[False], totals_ms[True]
 
 

@@ -73,7 +73,7 @@ def conclusion_rows(conclusions: Sequence[Conclusion]) -> Iterator[tuple[str, li
 
 
 def _describe_cause(explanation: Explanation) -> Iterator[Text]:
-    """Yield an anomaly's cause and the similar known bugs. A mere broken rule is shown by its messages."""
+    """Yield an anomaly's cause and the similar known bugs. A mere broken property is shown by its messages."""
     if explanation.rule_only:
         yield from (Text(f"  {message}") for message in explanation.messages)
     else:

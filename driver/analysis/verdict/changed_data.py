@@ -6,7 +6,7 @@ import dataclasses
 
 from raftmon.driver.analysis.verdict.exemptions import list_data_exemptions
 from raftmon.driver.analysis.verdict.history import RunChecker, select_recorded_keys
-from raftmon.driver.analysis.verdict.liberties import CHANGED_DATA, LeftOut
+from raftmon.driver.analysis.verdict.preconditions import CHANGED_DATA, LeftOut
 from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, Checker, Result, Valid
 from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.operation import Outcome

@@ -5,11 +5,11 @@ message on purpose, and then some checks would accuse a correct server. The obvi
 checks that suit it, or runs them all and strikes out results afterwards. But then a test, a scenario and
 ``raftmon check`` each have their own selection, and one recording gets different verdicts.
 
-So the caller decides nothing about that. A test records the liberties that it took, and each check names what it needs:
+So the caller decides nothing about that. A test records what it did, and each check names what it needs:
 
-- A *premise* must hold before the check runs. A history cannot be checked after a restore has undone its writes.
-- An *excuse* looks at what the check found. A node that was forced to form a new cluster may contradict its own log,
-  but every other violation of Raft's rules counts.
+- A *precondition* must hold before the check runs. A history cannot be checked after a restore has undone its writes.
+- An *exemption* looks at what the check found. A node that was forced to form a new cluster may contradict its own log,
+  but every other violation of Raft's properties counts.
 
 Both read only the ``Recording``, so ``raftmon check`` finds years later what the test found. A caller that wants only
 some answers, such as ``stage.anomaly``, selects checks by name or kind before they run.
@@ -32,21 +32,21 @@ from raftmon.driver.analysis.verdict.fidelity import FIDELITY, check_fidelity
 from raftmon.driver.analysis.verdict.final_reads import check_final_reads
 from raftmon.driver.analysis.verdict.history import RunChecker, check_history
 from raftmon.driver.analysis.verdict.invariants import check_invariants
-from raftmon.driver.analysis.verdict.liberties import (
+from raftmon.driver.analysis.verdict.majority import check_majority
+from raftmon.driver.analysis.verdict.node_failures import check_recovery
+from raftmon.driver.analysis.verdict.outage_limit import check_outage_limit, require_workload
+from raftmon.driver.analysis.verdict.outcome_of_test import check_test
+from raftmon.driver.analysis.verdict.preconditions import (
     LeftOut,
-    excuse_documented_reads,
-    excuse_forced_node,
-    excuse_missing_keys,
-    excuse_undecided,
+    exempt_documented_reads,
+    exempt_forced_node,
+    exempt_missing_keys,
+    exempt_undecided,
     require_facts,
     require_history,
     require_one_log,
     require_response,
 )
-from raftmon.driver.analysis.verdict.majority import check_majority
-from raftmon.driver.analysis.verdict.node_failures import check_recovery
-from raftmon.driver.analysis.verdict.outage_limit import check_outage_limit, require_workload
-from raftmon.driver.analysis.verdict.outcome_of_test import check_test
 from raftmon.driver.analysis.verdict.run_problems import check_run
 from raftmon.driver.analysis.verdict.stores import check_stores
 from raftmon.driver.analysis.verdict.wire import check_log
@@ -82,8 +82,8 @@ class Check:
     name: str
     kind: Kind
     run: Callable[[Recording], Sequence[Result | LeftOut]]
-    premises: Sequence[Callable[[Recording], LeftOut | None]] = ()
-    excuses: Sequence[Callable[[Recording, Result], Result | LeftOut]] = ()
+    preconditions: Sequence[Callable[[Recording], LeftOut | None]] = ()
+    exemptions: Sequence[Callable[[Recording, Result], Result | LeftOut]] = ()
 
 
 def list_checks(checkers: Sequence[Checker], run_checker: RunChecker = check_safely) -> list[Check]:
@@ -93,12 +93,12 @@ def list_checks(checkers: Sequence[Checker], run_checker: RunChecker = check_saf
             checker.name,
             Kind.HISTORY,
             partial(check_history, checker, run_checker),
-            premises=[require_history, require_response],
-            excuses=[
-                excuse_undecided,
-                excuse_documented_reads,
+            preconditions=[require_history, require_response],
+            exemptions=[
+                exempt_undecided,
+                exempt_documented_reads,
                 partial(exempt_later_history, checker, run_checker),
-                excuse_missing_keys,
+                exempt_missing_keys,
             ],
         )
         for checker in checkers
@@ -106,21 +106,21 @@ def list_checks(checkers: Sequence[Checker], run_checker: RunChecker = check_saf
     return [
         Check(TEST_NAME, Kind.RUN, check_test),
         *of_history,
-        Check(INVARIANTS_NAME, Kind.MESSAGES, check_invariants, excuses=[excuse_forced_node, exempt_later_finding]),
+        Check(INVARIANTS_NAME, Kind.MESSAGES, check_invariants, exemptions=[exempt_forced_node, exempt_later_finding]),
         Check(
             Wire.name,
             Kind.MESSAGES,
             check_log,
-            premises=[require_history, require_response, require_one_log],
-            excuses=[excuse_undecided, exempt_later_finding],
+            preconditions=[require_history, require_response, require_one_log],
+            exemptions=[exempt_undecided, exempt_later_finding],
         ),
-        Check(StoresAgree.name, Kind.NODES, check_stores, excuses=[excuse_undecided, exempt_later_finding]),
-        Check(LAST_READS_NAME, Kind.RUN, check_final_reads, excuses=[excuse_undecided, exempt_later_finding]),
+        Check(StoresAgree.name, Kind.NODES, check_stores, exemptions=[exempt_undecided, exempt_later_finding]),
+        Check(LAST_READS_NAME, Kind.RUN, check_final_reads, exemptions=[exempt_undecided, exempt_later_finding]),
         Check(RECOVERY, Kind.NODES, check_recovery),
-        Check(MAJORITY, Kind.NODES, check_majority, premises=[require_facts], excuses=[exempt_later_finding]),
-        Check(OUTAGE_LIMIT, Kind.NODES, check_outage_limit, premises=[require_workload]),
+        Check(MAJORITY, Kind.NODES, check_majority, preconditions=[require_facts], exemptions=[exempt_later_finding]),
+        Check(OUTAGE_LIMIT, Kind.NODES, check_outage_limit, preconditions=[require_workload]),
         Check(FIDELITY, Kind.RUN, check_fidelity),
-        Check(EXPERIMENT, Kind.RUN, check_experiment, premises=[require_facts]),
+        Check(EXPERIMENT, Kind.RUN, check_experiment, preconditions=[require_facts]),
         Check(APPLICATION_NAME, Kind.APPLICATION, check_application_exits),
         Check(HOLDERS_NAME, Kind.APPLICATION, check_application_holders),
         Check(RUN, Kind.RUN, check_run),
@@ -164,14 +164,14 @@ def _run_check(check: Check, recording: Recording) -> Iterator[tuple[str, Result
             yield check.name, Result.from_row(stored.checkers[check.name])
         return
 
-    for premise in check.premises:
-        if (left_out := premise(recording)) is not None:
+    for precondition in check.preconditions:
+        if (left_out := precondition(recording)) is not None:
             yield check.name, left_out
             return
 
     for answer in check.run(recording):
         name = answer.checker if isinstance(answer, Result) else check.name
-        for excuse in check.excuses:
+        for exemption in check.exemptions:
             if isinstance(answer, Result):
-                answer = excuse(recording, answer)
+                answer = exemption(recording, answer)
         yield name, answer

@@ -87,5 +87,5 @@ def note_known_crashes(settings: StoredSettings, deaths: Sequence[str]) -> Itera
         return
     versions = versions_of([settings.server, *settings.servers.values()])
     for bug in known_bugs_of(settings.system):
-        if any(map(bug.excuses_crash, deaths)) and any(map(bug.may_affect, versions)):
+        if any(map(bug.exempts_crash, deaths)) and any(map(bug.may_affect, versions)):
             yield NoteRow(topic=KNOWN_CRASH, text=f"the crash looks like {bug.name} ({bug.describe_fix(versions)})")

@@ -132,11 +132,11 @@ def list_data_exemptions(recording: Recording) -> Iterator[Exemption]:
 
     It does not expect a node that runs and no longer works. That node may have failed before the rule acted.
     """
-    liberties, counters = recording.facts.liberties, recording.counters
-    if liberties is None or liberties.has_failed:
+    test_actions, counters = recording.facts.test_actions, recording.counters
+    if test_actions is None or test_actions.has_failed:
         return
     for name, counts in select_user_rules(counters).items():
-        if counts.changed and name not in liberties.given_rules:
+        if counts.changed and name not in test_actions.given_rules:
             since_ns = _find_first_change_ns(counters, name)
             yield Exemption(f"rule {name}", (Scope.DATA,), (), since_ns, is_declared=True)
             yield Exemption(f"rule {name}", _ENDS, _list_hit_nodes(counters, name), since_ns, is_declared=True)

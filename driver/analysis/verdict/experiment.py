@@ -42,8 +42,8 @@ def check_experiment(recording: Recording) -> list[Result]:
     faults = facts.faults
     requires_acts = facts.requires_acts or recording.is_attached
     # Without a workload, a test may expect all its writes to fail.
-    liberties = facts.liberties
-    requires_write = liberties is None or (liberties.ran_workload and not liberties.expects_no_service)
+    test_actions = facts.test_actions
+    requires_write = test_actions is None or (test_actions.ran_workload and not test_actions.expects_no_service)
 
     unmet = list(_find_unmet(faults, counters)) if requires_acts else []
     shortfalls = [
@@ -106,20 +106,20 @@ def describe_failure(fault: FaultRecord) -> str:
 
 
 def describe_unmet_fault(fault: FaultRecord) -> str:
-    """Return why a fault that the user named never began or met nothing. For any other, return an empty text."""
+    """Return why a fault that the user named never began or had no effect. For any other, return an empty text."""
     if not fault.is_named or fault.error:
         return ""
     if fault.unavailable:
         return f"the fault {fault.name} was not injected: {fault.unavailable}"
-    return f"the fault {fault.name} met nothing: {_get_evidence(fault)}" if fault.met_nothing else ""
+    return f"the fault {fault.name} had no effect: {_get_evidence(fault)}" if fault.met_nothing else ""
 
 
 def _find_unmet(faults: Sequence[FaultRecord], counters: Counters) -> Iterator[Shortfall]:
-    """Yield the named faults and the given rules that never began or met nothing."""
+    """Yield the named faults and the given rules that never began or had no effect."""
     for name, clause in select_unmet_given(counters).items():
         yield Shortfall(f"{name} unmet", f"rule {name} {clause}", "correct the rule, or mark it as optional")
     for sentence in dict.fromkeys(filter(None, map(describe_unmet_fault, faults))):
-        yield Shortfall(sentence, sentence, "change the fault or the workload, so that the fault meets something")
+        yield Shortfall(sentence, sentence, "change the fault or the workload, so that the fault has an effect")
 
 
 def _get_evidence(fault: FaultRecord) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from raftmon.driver.analysis.verdict.history import has_only_traffic
-from raftmon.driver.analysis.verdict.liberties import makes_no_claim, require_history, require_response
+from raftmon.driver.analysis.verdict.preconditions import makes_no_claim, require_history, require_response
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.fidelity import Spoils, find_disturbances

@@ -53,7 +53,7 @@ def check_final_reads(recording: Recording) -> list[Result]:
     is_sufficient_sample = not injected and unread < final.wanted and not final.error
     if not final.wanted:
         # A test without a workload has nothing to read, and may destroy its majority on purpose.
-        has_nothing_to_read = facts.liberties is not None and not facts.liberties.ran_workload
+        has_nothing_to_read = facts.test_actions is not None and not facts.test_actions.ran_workload
         if has_nothing_to_read or facts.health_after is not False:
             return []
         if not _is_silent_since_heal(recording.history, injected):

@@ -67,7 +67,7 @@ def check_history(
 
     damage = leave_out_damaged_facts(recording)
     checkers = _select_checkers(recording, config)
-    if config.checkers:  # they replace all checks of the data, and no liberty of a test overrules the user
+    if config.checkers:  # they replace all checks of the data, and no exemption of a test overrules the user
         from raftmon.driver.analysis.verdict.explanations import ABOUT_NODES
 
         history = select_recorded_keys(recording)

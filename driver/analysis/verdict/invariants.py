@@ -1,4 +1,4 @@
-"""Checks Raft's rules. The recorder finds the violations while it decodes, and stores them with the messages."""
+"""Checks Raft's properties. The recorder finds the violations while it decodes, and stores them with the messages."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from raftmon.monitor.raft.checks import (
     describe_unchecked_rules,
     list_never_at_stake,
 )
-from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.codecs.table import find_built_in
 from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
 from raftmon.monitor.raft.database.contents import (
     count_messages,
@@ -49,7 +49,7 @@ _UNREAD = ("unparsed_bytes", "skipped_bytes", "foreign_bytes")
 
 
 def check_invariants(recording: Recording) -> list[Result]:
-    """Return whether the messages keep Raft's rules. Empty if none was decoded, unless nothing else was recorded."""
+    """Return whether the messages keep Raft's properties. Empty if none was decoded, unless nothing else exists."""
     counters = recording.counters
     if not has_decoded_messages(recording):
         if not counters or not has_only_traffic(recording):
@@ -137,7 +137,7 @@ class Invariants:
         if rows:
             valid = Valid.NO
             name = rows[0]["invariant"]
-            kind, means = ("rule", RULES[name]) if name in RULES else ("invariant", INVARIANTS.get(name, "unknown"))
+            kind, means = ("property", RULES[name]) if name in RULES else ("invariant", INVARIANTS.get(name, "unknown"))
             sentence = f"Raft {kind} {name} ({means}) violated: {rows[0]['sentence']}"
         elif violations:
             sentence = f"the recording is incomplete, and in the recorded part {violations[0]['sentence']}"
@@ -164,7 +164,7 @@ class Invariants:
 
 
 def rules_not_asked(connection: sqlite3.Connection) -> str:
-    """Return which rules on single nodes were not always checked, and why. Empty if all were.
+    """Return which properties of single nodes were not always checked, and why. Empty if all were.
 
     They depend on messages that were *not* sent, so they need a complete recording (docs/reference/raft.md).
     """
@@ -181,9 +181,7 @@ def _deviations(connection: sqlite3.Connection) -> list[str]:
     any_pre_vote = "SELECT 1 FROM messages WHERE kind = 'MsgPreVote' LIMIT 1"
 
     deviations = []
-    for codec in BUILT_IN:
-        if codec.name not in spoken:
-            continue
+    for codec in filter(None, map(find_built_in, sorted(spoken))):
         deviations += [f"{codec.name}: {sentence}" for sentence in codec.deviations]
         if codec.without_pre_vote and connection.execute(any_pre_vote).fetchone() is None:
             deviations.append(f"{codec.name}: {codec.without_pre_vote}")
@@ -221,28 +219,28 @@ def unread_wire(counters: Counters, system: str, nodes: object = None) -> str | 
         if not is_described(system) and recorder.bytes < _SILENT_BYTES:
             return None
         return (
-            f"0 Raft messages read in {recorder.packets:,} packets between nodes, so Raft's rules and the "
+            f"0 Raft messages read in {recorder.packets:,} packets between nodes, so Raft's properties and the "
             f"log were not checked ({locate('docs/reference/raft-by-names.md')})"
         )
     return (
         f"0 Raft messages read in {decimal(unread, precision=0)} between nodes: no codec recognizes their protocol, so "
-        f"Raft's rules were not checked (--codec FILE.py adds a codec: {locate('docs/reference/raft.md')})"
+        f"Raft's properties were not checked (--codec FILE.py adds a codec: {locate('docs/reference/raft.md')})"
     )
 
 
 class RuleViolation(NamedTuple):
-    """A rule or invariant of Raft that was broken. ``time_ns`` is that of the message that completes the violation."""
+    """A property of Raft that was broken. ``time_ns`` is that of the message that completes the violation."""
 
     time_ns: int
     rule: str
     text: str
 
     def __str__(self) -> str:
-        return f"Raft {'rule' if self.rule in RULES else 'invariant'} {self.rule} violated: {self.text}"
+        return f"Raft {'property' if self.rule in RULES else 'invariant'} {self.rule} violated: {self.text}"
 
 
 def new_violations(folder: Path) -> Callable[[], list[RuleViolation]]:
-    """Return a function for the violations of Raft's rules that the recorder found since its last call.
+    """Return a function for the violations of Raft's properties that the recorder found since its last call.
 
     ``folder`` is that of a live run. Messages that were sent before a call are included.
     """

@@ -26,7 +26,7 @@ from raftmon.driver.analysis.verdict.exemptions import list_exemptions
 from raftmon.driver.analysis.verdict.experiment import collect_warnings
 from raftmon.driver.analysis.verdict.explanations import ABOUT_NODES, explain_anomalies
 from raftmon.driver.analysis.verdict.history import choose_checkers
-from raftmon.driver.analysis.verdict.notes import collect_notes, quote_doubt, tell_liberties
+from raftmon.driver.analysis.verdict.notes import collect_notes, note_exemptions, quote_doubt
 from raftmon.driver.analysis.verdict.run_problems import list_reasons
 from raftmon.driver.checkers.base import ABOUT_APPLICATIONS, LAST_READS_NAME, Result, Valid, combine
 from raftmon.driver.storage.crashes import list_crashes
@@ -51,7 +51,7 @@ def judge(recording: Recording, *, trusted: bool = True) -> Results:
     results = _add_verdict(_measure(recording), recording, answers)
     results.scenario = recording.results.scenario
     results.exemptions = list_exemptions(recording)
-    if recording.facts.liberties is None:
+    if recording.facts.test_actions is None:
         # This compares times with and without faults. The clients of a test or a scenario need not work during both.
         results.checkers[AVAILABILITY] = measure_availability(recording, results, answers.results).to_row()
     elif results.scenario is None:
@@ -123,4 +123,4 @@ def _add_remarks(results: Results, recording: Recording, answers: Answers) -> No
     results.warnings += describe_unsent(facts.clients, settings, is_disturbed=bool(results.disturbed))
     results.warnings += collect_warnings(facts.faults, counters, recording.faults, requires_acts=facts.requires_acts)
     results.warnings += quote_doubt(recording.folder)
-    tell_liberties(results, answers.left_out)
+    note_exemptions(results, answers.left_out)

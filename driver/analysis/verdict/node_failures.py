@@ -16,7 +16,7 @@ from typing import NamedTuple
 from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.analysis.verdict.exemptions import list_exemptions
 from raftmon.driver.analysis.verdict.exits import list_failed_exits
-from raftmon.driver.analysis.verdict.liberties import CHANGED_DATA, LeftOut
+from raftmon.driver.analysis.verdict.preconditions import CHANGED_DATA, LeftOut
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import NEVER
 from raftmon.driver.storage.exemption import Exemption, Scope

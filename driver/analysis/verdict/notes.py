@@ -11,7 +11,7 @@ from raftmon.driver.analysis.verdict.final_reads import (
     describe_partial_reads,
 )
 from raftmon.driver.analysis.verdict.invariants import unread_wire
-from raftmon.driver.analysis.verdict.liberties import LeftOut
+from raftmon.driver.analysis.verdict.preconditions import LeftOut
 from raftmon.driver.checkers.base import TEST_NAME
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.config import StoredSettings
@@ -81,8 +81,8 @@ def _describe_unchecked_nodes(check: FinalCheck) -> Iterator[str]:
         yield f"no read was required of {enumerated(refusing)}, because only some nodes of this system serve clients"
 
 
-def tell_liberties(results: Results, left_out: Mapping[str, LeftOut]) -> None:
-    """Add a note for each liberty of a test that left something out, and a warning if that may surprise."""
+def note_exemptions(results: Results, left_out: Mapping[str, LeftOut]) -> None:
+    """Add a note for each exemption of a test that left something out, and a warning if that may surprise."""
     if results.unrecorded_keys:
         keys = name_keys(results.unrecorded_keys)
         text = f"the history of {keys} was not checked, because of a write that it lacks: {UNRECORDED_ADVICE}"

@@ -16,7 +16,7 @@ from raftmon.driver.analysis.anomalies.evidence import OUTAGE_LIMIT
 from raftmon.driver.analysis.results.client_load import describe_disturbed_times
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.analysis.verdict.documented import has_stale_reads
-from raftmon.driver.analysis.verdict.liberties import LeftOut
+from raftmon.driver.analysis.verdict.preconditions import LeftOut
 from raftmon.driver.checkers.base import BY_GRAVITY, Result, Valid
 from raftmon.driver.histories.outages import LOCAL_READS, OUTAGE_MS, qualify
 from raftmon.driver.quantities import enumerated, format_duration, plain_number
@@ -24,7 +24,7 @@ from raftmon.driver.storage.config import Config
 from raftmon.driver.storage.incidents import Incident, PhaseKind
 from raftmon.driver.storage.recording import Recording
 
-_EXCUSED = {
+_EXEMPT_PHASES = {
     PhaseKind.NO_QUORUM: "without a connected majority",
     PhaseKind.CLIENTS_IDLE: "in which no client asked",
     PhaseKind.CLIENTS_STALLED: "in which the clients stood still",
@@ -33,9 +33,9 @@ _EXCUSED = {
 
 def require_workload(recording: Recording) -> LeftOut | None:
     """The single calls of a test often go to a node that must not answer. Only a workload measures the cluster."""
-    liberties = recording.facts.liberties
+    test_actions = recording.facts.test_actions
     has_limit = recording.settings.max_outage_s is not None
-    return LeftOut() if has_limit and liberties is not None and not liberties.ran_workload else None
+    return LeftOut() if has_limit and test_actions is not None and not test_actions.ran_workload else None
 
 
 def check_outage_limit(recording: Recording) -> list[Result]:
@@ -104,7 +104,7 @@ def _judge_outage(outage: Incident, limit_s: float) -> Result:
 
 
 def _count_ms(outage: Incident) -> float:
-    return round(max(0.0, outage.ms - outage.measure_ms(*_EXCUSED)), 1)
+    return round(max(0.0, outage.ms - outage.measure_ms(*_EXEMPT_PHASES)), 1)
 
 
 def _describe_length(outage: Incident, limit_s: float) -> str:
@@ -115,5 +115,5 @@ def _describe_length(outage: Incident, limit_s: float) -> str:
         length = f"{counted_ms:.1f} ms"
     length = qualify(length, at_least=outage.at_least)
 
-    excused = [f"{format_duration(ms)} {why}" for kind, why in _EXCUSED.items() if (ms := outage.measure_ms(kind))]
-    return f"{length}, apart from {enumerated(excused)}" if excused else length
+    exempt = [f"{format_duration(ms)} {why}" for kind, why in _EXEMPT_PHASES.items() if (ms := outage.measure_ms(kind))]
+    return f"{length}, apart from {enumerated(exempt)}" if exempt else length

@@ -20,7 +20,7 @@ def check_test(recording: Recording) -> list[Result]:
         return [_result_of_scenario(recording.results.scenario)]
     if recording.results.test is not None:
         return [result_of_test(recording.results.test)]
-    if recording.facts.liberties is None:
+    if recording.facts.test_actions is None:
         return []
     # The outcome depends on the verdict, so ``add_test`` replaces this. A test can pass if no other check applies.
     return [Result(Valid.YES, TEST_NAME, "valid: the test has ended")]
@@ -52,7 +52,7 @@ def result_of_test(test: TestRow) -> Result:
         case "not applicable":
             valid, text = Valid.YES, f"{name} does not apply: {finding}"
         case "failed" if rule := test.rule:
-            valid, text = Valid.NO, f"the rule {rule} is broken: {finding}"
+            valid, text = Valid.NO, f"the property {rule} is broken: {finding}"
         case "failed":
             valid, text = Valid.NO, f"{name} failed: {finding}"
         case "not set up":
@@ -76,7 +76,7 @@ def explain_test(test: TestRow | None) -> list[Explanation]:
     evidence = tuple(test.evidence)
     is_rule = bool(test.rule)
     statement = test.statement
-    blame = "a server broke a rule of Raft" if is_rule else "the test's own check failed"
+    blame = "a server broke a property of Raft" if is_rule else "the test's own check failed"
     if crashed := test.crashed:
         blame = f"{enumerated(crashed)} crashed, which the test did not expect"
     explanation = Explanation(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from raftmon.driver.analysis.results.conclusions import RUN, list_run_problems
 from raftmon.driver.analysis.verdict.experiment import describe_failure
-from raftmon.driver.analysis.verdict.liberties import require_facts
 from raftmon.driver.analysis.verdict.notes import UNRECORDED_ADVICE, name_keys
+from raftmon.driver.analysis.verdict.preconditions import require_facts
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
@@ -25,7 +25,7 @@ def list_reasons(recording: Recording) -> list[str]:
     """Return the problems of a run that has just ended, as the ``reasons`` of its results."""
     facts = recording.facts
     reasons = []
-    if not recording.is_attached and (facts.liberties is None or facts.liberties.ran_workload):
+    if not recording.is_attached and (facts.test_actions is None or facts.test_actions.ran_workload):
         history = recording.history
         reasons += [str(problem) for problem in history.problems]
         reasons += [describe_failure(fault) for fault in facts.faults if fault.error]

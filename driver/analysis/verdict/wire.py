@@ -30,7 +30,7 @@ from raftmon.driver.workloads.registry import parameters_of
 from raftmon.driver.workloads.registry import workload as make_workload
 from raftmon.driver.workloads.values import UniformWorkload
 from raftmon.monitor.fidelity import has_gaps
-from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.codecs.table import find_built_in
 from raftmon.monitor.raft.database.contents import (
     count_senders,
     list_entry_operations,
@@ -78,8 +78,7 @@ def unsaid_operations(connection: sqlite3.Connection, *, any_client: bool = Fals
 
     Built-in codecs define those of raftmon's own clients. With ``any_client``, others may have used more.
     """
-    known = {codec.name for codec in BUILT_IN}
-    if not any_client and known.issuperset(list_systems(connection)):
+    if not any_client and all(map(find_built_in, list_systems(connection))):
         return []
     return [name for name, effect in operation_effects(connection).items() if not effect]
 
@@ -353,8 +352,7 @@ def is_described(system: str) -> bool:
 
 def _has_own_codec(connection: sqlite3.Connection) -> bool:
     """Whether a user's codec has read a connection."""
-    known = {NAME, *(codec.name for codec in BUILT_IN)}
-    return not known.issuperset(list_systems(connection))
+    return any(name != NAME and find_built_in(name) is None for name in list_systems(connection))
 
 
 def _find_packing(workload: str, options: Sequence[str]) -> Callable[[Any], Any]:

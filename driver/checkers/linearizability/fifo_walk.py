@@ -25,7 +25,8 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.linearizability.limits import Limits
 from raftmon.driver.checkers.linearizability.problem import SearchProblem
-from raftmon.driver.checkers.linearizability.walk import WalkResult, from_missing, open_operations
+from raftmon.driver.checkers.linearizability.walk import WalkResult
+from raftmon.driver.checkers.linearizability.windows import from_missing, open_operations
 from raftmon.driver.histories.history import NEVER
 
 _NO_ENQUEUE = -1
@@ -48,7 +49,7 @@ class _Configuration(NamedTuple):
 
 
 def fifo_walk(problem: SearchProblem, limits: Limits) -> WalkResult:
-    """See ``walk``. The prepared operations are (put, taken, take or empty; value)."""
+    """See ``walk.py``. The prepared operations are (put, taken, take or empty; value)."""
     return _Pairing(problem, limits).run()
 
 

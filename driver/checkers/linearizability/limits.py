@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 from raftmon.setup.process.limits import taken_bytes
 
-LOOK_EVERY = 32  # configurations between checks of the clock
-WEIGH_EVERY = 512  # configurations between checks of the memory
+CLOCK_INTERVAL = 32  # configurations between checks of the clock
+_MEMORY_INTERVAL = 512  # configurations between checks of the memory
 
 
 @dataclass(slots=True)
@@ -48,10 +48,10 @@ class Limits:
 
     def reached(self, entered: int) -> str | None:
         """Return why the search must stop after ``entered`` configurations, or None. Only every 32nd call checks."""
-        if entered % LOOK_EVERY:
+        if entered % CLOCK_INTERVAL:
             return None
         reason = self.out_of_time()
-        return self.out_of_memory() if reason is None and entered % WEIGH_EVERY == 0 else reason
+        return self.out_of_memory() if reason is None and entered % _MEMORY_INTERVAL == 0 else reason
 
     def out_of_memory(self) -> str | None:
         """Return why the search must stop, as a sentence, or None."""

@@ -1,4 +1,4 @@
-"""Prepares a history for the search: operations and states become small integers, and results are cached."""
+"""Prepares a history for the search: operations and states become small integers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from raftmon.driver.histories.operation import Operation
 
 
 class Steps:
-    """The states reached so far, numbered from 0 (the initial one), and the cached results of the model.
+    """The states reached so far, numbered from 0 (the initial one), and the model's steps between them.
 
     Operations of the same kind (equal when prepared, and printed alike) have the same results.
     """
@@ -27,7 +27,6 @@ class Steps:
         self.states: list[Any] = []
         self.barren: list[bool] = []  # by state: whether no remaining observation can become legal (``Model.barren``)
         self._numbers: dict[Any, int] = {}
-        self._answers: dict[tuple[int, int], int] = {}
         kinds: dict[Hashable, int] = {}
         self.kinds = [self._kind(operation, kinds) for operation in prepared]
         self._number(model.initial())
@@ -55,14 +54,7 @@ class Steps:
         return number
 
     def step(self, state: int, kind: int) -> int:
-        """Return the number of the state after an operation of ``kind``, or -1 if it is illegal."""
-        number = self._answers.get((state, kind))
-        if number is None:
-            number = self._answers[state, kind] = self.ask(state, kind)
-        return number
-
-    def ask(self, state: int, kind: int) -> int:
-        """Return the result of ``step`` without the cache. Raises what the model raises."""
+        """Return the state after an operation of ``kind``, or -1 if it is illegal. Raises what the model raises."""
         after = self._step(self.states[state], self.operations[kind])
         return -1 if after is ILLEGAL else self._number(after)
 

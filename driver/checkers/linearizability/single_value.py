@@ -33,7 +33,8 @@ import numpy as np
 from raftmon.driver.checkers.linearizability.limits import Limits
 from raftmon.driver.checkers.linearizability.model import NOT, SAME, Effect
 from raftmon.driver.checkers.linearizability.problem import SearchProblem
-from raftmon.driver.checkers.linearizability.walk import VisitedSet, WalkResult, from_missing
+from raftmon.driver.checkers.linearizability.walk import WalkResult
+from raftmon.driver.checkers.linearizability.windows import from_missing
 from raftmon.driver.histories.history import NEVER, Integers
 
 _ROUNDS = 3
@@ -233,6 +234,31 @@ class _IndefiniteOperations:
             yield self._sole_writes[position]
 
 
+class _VisitedSet:
+    """The configurations that were entered.
+
+    Each is stored with the optional operations used by then, and with the time until which other writes can have been
+    overwritten. If it is reached again with no fewer operations used and no later time, it leads to nothing new.
+    """
+
+    def __init__(self) -> None:
+        self._known: dict[tuple[int, int, int], list[tuple[int, int]]] = {}
+
+    def before(self, configuration: tuple[int, int, int], used: int, since: int = 0) -> bool:
+        """Whether the configuration was entered under conditions at least as good. Stores it if not.
+
+        That means with a subset of the optional operations in the bit set ``used``, and with no earlier ``since``.
+        """
+        known = self._known.get(configuration)
+        if known is None:
+            self._known[configuration] = [(used, since)]
+            return False
+        if any(old_used & used == old_used and since <= old_since for old_used, old_since in known):
+            return True
+        known.append((used, since))
+        return False
+
+
 class _GuidedWalker:
     def __init__(self, problem: SearchProblem, effects: Sequence[Effect], initial: Hashable, limits: Limits) -> None:
         """Index which operations need and write each value, and narrow the times at which they can take effect."""
@@ -258,7 +284,7 @@ class _GuidedWalker:
 
         last_need = {value: needers[-1] for value, needers in once.items()}
         self.optional = _IndefiniteOperations(self.kinds, self.definite, self.earliest, last_need)
-        self.seen = VisitedSet()
+        self.seen = _VisitedSet()
 
     def _narrow_times(self, problem: SearchProblem, once: dict[int, list[int]]) -> None:
         """Set ``earliest`` and ``latest`` of each operation, and ``impossible`` if one is left without a time.

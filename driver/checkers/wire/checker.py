@@ -169,14 +169,14 @@ def check_order(
 
             later = later_writes.lowest_after(operation.end_ns)
             if later is not None and effect_place >= later.first:
-                ahead = f"{_describe(later.operation)}, which stands at {_index(later.first)}, was called"
+                ahead = f"{_describe(later.operation)}, which is at {_index(later.first)}, was called"
                 sentence = f"{value} (at least index {_index(effect_place)}) before {ahead}"
                 findings.add("future-read", sentence, [operation, later.operation], key=key)
                 continue
         elif cause is not None and first < floor:
             sentence = (
-                f"{_describe(operation)} stands at index {_index(first)}, though {_describe(cause)}, "
-                f"which stands at {_index(floor)}, had returned before it was called"
+                f"{_describe(operation)} is at index {_index(first)}, though {_describe(cause)}, "
+                f"which is at {_index(floor)}, had returned before it was called"
             )
             findings.add("order-contradicted", sentence, [cause, operation], key=key)
 

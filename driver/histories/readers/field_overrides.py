@@ -13,8 +13,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 
-import orjson
-
+from raftmon.driver.histories.exact_json import encode_json
 from raftmon.driver.histories.readers.cells import parse_cell
 from raftmon.driver.histories.readers.field_names import are_operation_fields, by_role, role_of
 from raftmon.setup.errors import InputError
@@ -221,4 +220,4 @@ def _inner_fields(outer: str, value: Any) -> dict[str, Any]:
 def _as_cell(value: Any) -> str:
     if value is None:
         return ""
-    return value if isinstance(value, str) and parse_cell(value) == value else orjson.dumps(value).decode()
+    return value if isinstance(value, str) and parse_cell(value) == value else encode_json(value).decode()

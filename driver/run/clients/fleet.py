@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import subprocess
 import threading
 import time
@@ -18,6 +17,7 @@ import orjson
 from raftmon.adapters.hooks import hooks, nodes_needed
 from raftmon.driver.run.clients.host_config import HostConfig
 from raftmon.driver.run.clients.latency import percentile_ms
+from raftmon.driver.run.clients.launcher import HostLauncher
 from raftmon.driver.run.spec import ClusterSpec, LoadSpec
 from raftmon.driver.storage.client_counts import FleetStats, NodeCounts
 from raftmon.driver.storage.run_folder import RunFolder
@@ -25,7 +25,7 @@ from raftmon.driver.workloads.registry import check_fail_over, workload
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import UserCodeFailed
 from raftmon.setup.process.limits import start_limit_s
-from raftmon.setup.process.python_child import module_command, wait_until_ended
+from raftmon.setup.process.python_child import wait_until_ended
 from raftmon.setup.topology import NODE_NET, Host
 from raftmon.setup.util.eventlog import EventLog, open_event_log
 from raftmon.setup.util.events import ClientsStalled
@@ -114,7 +114,6 @@ class HostProcess:
         return f"\nend of {self.log}:\n{text}" if text else f" (nothing in {self.log})"
 
 
-Launch = Callable[..., "subprocess.Popen[bytes]"]  # launch(host_name, argv, **popen_kwargs)
 _JOIN_SLACK_S = 5.0
 _CHECK_INTERVAL_S = 0.25
 _BUSY_S = 30.0
@@ -177,35 +176,23 @@ def host_configs(spec: ClusterSpec, load: LoadSpec, folder: Path) -> list[HostCo
 class ClientFleet:
     """The client hosts: call ``start``, ``wait_connected``, ``begin``, ``stats`` at any time, ``stop`` and ``join``.
 
-    ``folder`` is the run's, for the history and the hosts' own files. Every method may raise RaftmonError, with the end
-    of the failed host's log. ``close`` never raises.
+    ``folder`` is the run's, for the history. Every method may raise RaftmonError, with the end of the failed host's
+    log. ``close`` never raises.
     """
 
-    def __init__(self, spec: ClusterSpec, load: LoadSpec, folder: Path, launch: Launch) -> None:
-        self._folder = folder / "clients"
+    def __init__(self, spec: ClusterSpec, load: LoadSpec, folder: Path, launcher: HostLauncher) -> None:
         self._load = load
-        self._launch = launch
+        self._launcher = launcher
         self._configs = host_configs(spec, load, folder)
         self._hosts: list[HostProcess] = []
         self._deadline_ns = 0
 
     def start(self) -> None:
         """Start the processes. They need some time to be ready, so the nodes may still be starting."""
-        self._folder.mkdir(parents=True, exist_ok=True)
         for config in self._configs:
-            file = self._folder / f"{config.host}.json"
-            log = self._folder / f"{config.host}.log"
-            config.save(file)
-            with log.open("ab") as errors:
-                process = self._launch(
-                    config.host,
-                    module_command("raftmon.driver.run.clients", str(file)),
-                    stdin=subprocess.PIPE,
-                    stdout=subprocess.PIPE,
-                    stderr=errors,
-                    env={**os.environ, "GRPC_ENABLE_FORK_SUPPORT": "0"},
-                )
-            self._hosts.append(HostProcess(config, process, log))
+            self._hosts.append(
+                HostProcess(config, self._launcher.start(config), self._launcher.locate_log(config.host))
+            )
 
     def wait_connected(self, check: Callable[[], None] = lambda: None) -> None:
         """Connect all clients, and wait until each has received a response from its node.

@@ -1,9 +1,10 @@
 """Runs one client host: its threads, and the JSON lines that it exchanges with the driver.
 
-It reads ``{"op": "connect"}``, ``{"op": "begin", "at_ns": …, "duration_s": …}`` and ``{"op": "stop"}`` from stdin. The
-end of stdin also means stop. It writes ``connected`` once, ``stats`` every 500 ms (counts since the start, and
-latencies since the last line), ``stalled`` after each stall, ``done`` at the end, and ``error`` if raftmon itself
-failed. Times are CLOCK_MONOTONIC, in ns.
+It waits for a newline on stdin, which says that its configuration is written. Then it reads ``{"op": "connect"}``,
+``{"op": "begin", "at_ns": …, "duration_s": …}`` and ``{"op": "stop"}`` from stdin. The end of stdin also means stop. It
+writes ``connected`` once, ``stats`` every 500 ms (counts since the start, and latencies since the last line),
+``stalled`` after each stall, ``done`` at the end, and ``error`` if raftmon itself failed. Times are CLOCK_MONOTONIC, in
+ns.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ import threading
 import time
 import traceback
 from collections import Counter
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -52,11 +54,19 @@ _STDERR = 2
 _FIND_THE_LEADER = " (a client that must look for the leader gets all nodes: connect(node, timeout_s, topology))"
 
 
+def main(arguments: Sequence[str]) -> int:
+    """Run the host whose configuration has the path ``arguments[0]``. Without the driver's newline, do nothing."""
+    os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole group; the driver decides when to stop
+    if not os.read(_STDIN, 1):
+        return 0
+    return run_host(HostConfig.read(Path(arguments[0])))
+
+
 def run_host(config: HostConfig) -> int:
     """Run the client host that ``config`` describes, and return the exit status. End the process if a thread hangs."""
     output = os.dup(_STDOUT)
     os.dup2(_STDERR, _STDOUT)  # an adapter's output goes to the log, not between the JSON lines
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole group; the driver decides when to stop
     usual_files, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(usual_files, min(_WANTED_FILES, most_files)), most_files))
 

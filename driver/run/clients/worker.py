@@ -1,7 +1,6 @@
 """A client thread: takes calls from its plan, executes each once, and records the outcome.
 
-The checkers assume that a call takes effect at most once, and a successful one between its two recorded times. So no
-call is retried, and an error counts as *fail* only if the adapter is certain.
+The checkers assume that a call takes effect at most once, so no call is retried.
 
 A *slot* is one of the run's ``--clients``. A *process* is its id in the history, until an outcome is unknown, or
 the client fails over to another node (node_choice.py).
@@ -10,6 +9,7 @@ the client fails over to another node (node_choice.py).
 from __future__ import annotations
 
 import contextlib
+import itertools
 import math
 import threading
 import time
@@ -17,16 +17,17 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from random import Random
 from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import Any
 
 from raftmon.adapters.base import Client, Definite, Indefinite
-from raftmon.driver.histories.event_writer import EventWriter, said, why_not_recordable
+from raftmon.driver.histories.event_writer import EventWriter, describe_error
 from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.run.clients.call_recorder import UNRECORDABLE, CallRecorder, CallResult
 from raftmon.driver.run.clients.host_config import HostConfig, arrivals_ns
 from raftmon.driver.run.clients.latency import bucket
 from raftmon.driver.run.clients.node_choice import NodeChooser
 from raftmon.driver.storage.client_counts import NodeCounts
-from raftmon.driver.workloads.base import Call, OperationResult, Workload, hooks, slot_random
+from raftmon.driver.workloads.base import Call, Workload, hooks, slot_random
 from raftmon.driver.workloads.registry import check_client, leave_out
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import with_place
@@ -90,21 +91,6 @@ class StartSignal:
         return False
 
 
-class CallResult(NamedTuple):
-    """How a call ended. Its key may have been chosen by the system.
-
-    ``seen`` was read, or found by a failed cas. ``served`` is whether the node did what was requested. ``error`` is
-    empty if it was successful.
-    """
-
-    call: Call
-    outcome: Outcome
-    seen: Any
-    served: bool
-    return_ns: int
-    error: str
-
-
 class ClientSession:
     """Executes calls on one node, each once, and records them under the process id ``process``.
 
@@ -122,28 +108,25 @@ class ClientSession:
         step: int,
         where: Mapping[str, Any],
     ) -> None:
-        self.process = process
+        self.recorder = CallRecorder(writer, itertools.count(process, step), where)
         self.raised = ""
         self._connect = connect
         self._workload = workload
-        self._record_event = writer.put
-        self._process_step = step
-        self._invocation_fields = dict(where)
         self._client: Any = None
 
     def connect(self) -> Any:
         """Return a new connection, which the next calls use."""
         self._client = self._connect()
         if hasattr(self._client, "process"):  # a client may need it for its own log
-            self._client.process = self.process
+            self._client.process = self.recorder.process
         return self._client
 
     def move(self, node: str, connect: Callable[[], Any]) -> None:
         """Send the next calls to another node, as another process: some systems order only a connection's calls."""
         self.close()
-        self.process += self._process_step
+        self.recorder.renew_process()
+        self.recorder.where["node"] = node
         self._connect = connect
-        self._invocation_fields["node"] = node
 
     def perform(self, call: Call, call_ns: int, more: Mapping[str, Any] = MappingProxyType({})) -> CallResult:
         """Execute a call that began at ``call_ns``, and record its invocation and its completion.
@@ -151,62 +134,27 @@ class ClientSession:
         ``more`` are further fields of the invocation. The outcome is OK, FAIL (it certainly had no effect) or INFO (its
         effect is unknown).
         """
-        f = call.f
-        key = call.key
-        process = self.process
-        original_call = call
-        self._record_event(call_ns, process, "invoke", f, key, call.value, {**self._invocation_fields, **more})
-
-        # ``result`` goes into the history. ``seen`` is the value that the workload's plan learns.
-        result: Any = call.value
-        seen: Any = None
-        outcome = Outcome.OK
-        served = True
-        extra: dict[str, Any] = {}
+        self.recorder.record_invocation(call, call_ns, more)
         try:
-            result = seen = self._workload.perform(self._ensure_connected(), call)
-            if type(result) is OperationResult:
-                extra = result.extra or {}
-                if result.key is not None:  # chosen by the system: the plan needs it too
-                    key = result.key
-                    call = call._replace(key=key)
-                result = seen = result.value
-        except Definite as error:
-            outcome = Outcome.FAIL
-            served = error.has_seen or error.is_conflict  # a refused compare-and-set was served correctly
-            extra = {"error": said(error)}
-            if error.has_seen:
-                seen = extra["seen"] = error.seen
-            elif served:
-                extra["mismatch" if error.is_mismatch else "conflict"] = True
+            value = self._workload.perform(self._ensure_connected(), call)
         except Exception as error:
-            is_expected = isinstance(error, Indefinite)
-            outcome = Outcome.INFO
-            served = False
-            extra = {"error": said(error) if is_expected else f"{type(error).__name__}: {said(error)}"}
-            if not self.raised and not isinstance(error, Indefinite | OSError | EOFError):
-                self.raised = f"{f}: {with_place(error)}"
-        return_ns = time.monotonic_ns()
+            result = self.recorder.record_error(call, error, time.monotonic_ns(), self._name_other_server())
+            if not self.raised and not isinstance(error, Definite | Indefinite | OSError | EOFError):
+                self.raised = f"{call.f}: {with_place(error)}"
+        else:
+            result = self.recorder.record_result(call, value, time.monotonic_ns(), self._name_other_server())
 
-        defect = why_not_recordable(result) or (why_not_recordable([key, extra]) if extra else None)
-        if defect is not None:  # it may have happened, but its result is unknown
-            outcome = Outcome.INFO
-            served = False
-            result = original_call.value
-            key = original_call.key
-            extra = {"error": f"the adapter returned what no history can hold: {defect}"}
-            self.raised = self.raised or f"{f}: {extra['error']}"
-
-        served_by = getattr(self._client, "served_by", None)  # of a client that follows refusals
-        if isinstance(served_by, str) and served_by != self._invocation_fields.get("node"):
-            extra = {**extra, "served_by": served_by}
-        self._record_event(return_ns, process, outcome.value, f, key, result, extra)
-
-        if outcome is Outcome.INFO:
+        if result.outcome is Outcome.INFO:
             self.close()  # a late response must not reach the next operation
-            # The operation may still take effect, and a process has only one operation at a time.
-            self.process += self._process_step
-        return CallResult(call, outcome, seen, served, return_ns, "" if outcome is Outcome.OK else extra["error"])
+            if not self.raised and result.error.startswith(UNRECORDABLE):
+                self.raised = f"{call.f}: {result.error}"
+        return result
+
+    def _name_other_server(self) -> dict[str, str]:
+        """Return the field ``served_by`` if the client has followed a refusal to another node."""
+        served_by = getattr(self._client, "served_by", None)
+        is_other = isinstance(served_by, str) and served_by != self.recorder.where.get("node")
+        return {"served_by": str(served_by)} if is_other else {}
 
     def _ensure_connected(self) -> Any:
         if self._client is not None:
@@ -333,7 +281,7 @@ class ClientThread(threading.Thread):
                 elif refusing_since_s is None:
                     refusing_since_s = attempt_s
                 elif attempt_s - refusing_since_s > REFUSING_S and self._is_served_by(self._connect_to_others):
-                    self.refused = said(error)
+                    self.refused = describe_error(error)
                     self.connected.set()
                     return True
                 time.sleep(_RECONNECT_S)

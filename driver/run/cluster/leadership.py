@@ -26,7 +26,7 @@ from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import Heads, read_heads, record_now_ns
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import with_place
-from raftmon.setup.topology import Host, Topology
+from raftmon.setup.topology import Topology
 from raftmon.setup.util.background import run_in_background
 from raftmon.setup.util.eventlog import EventLog
 from raftmon.setup.util.events import Status, StatusUnknown
@@ -232,23 +232,24 @@ class LeaderFinder:
 
     def statuses(self, timeout_s: float) -> dict[str, Leadership | None]:
         """Return each running node's report, or None if it did not respond. Empty without the capability Leader."""
-        adapter: Leader | None = capability(self.adapter, Leader)
         alive = set(self.alive())
-        nodes = [node for node in (*self.topology.nodes, *self.topology.spares) if node.name in alive]
-        if adapter is None or not nodes:
+        nodes = [node.name for node in (*self.topology.nodes, *self.topology.spares) if node.name in alive]
+        if capability(self.adapter, Leader) is None or not nodes:
             return {}
         with ThreadPoolExecutor(max_workers=len(nodes)) as pool:
-            views = pool.map(lambda node: self._query_node(adapter, node, timeout_s), nodes)
-            return {node.name: view for node, view in zip(nodes, views, strict=True)}
+            return dict(zip(nodes, pool.map(lambda node: self.ask_status(node, timeout_s), nodes), strict=True))
 
-    def _query_node(self, adapter: Leader, node: Host, timeout_s: float) -> Leadership | None:
-        """Return a node's role and term, or None if it does not respond. Report only the first unexpected error."""
+    def ask_status(self, node: str, timeout_s: float) -> Leadership | None:
+        """Return a node's role and term, or None without a response. Report only the first unexpected error."""
+        adapter: Leader | None = capability(self.adapter, Leader)
+        if adapter is None:
+            return None
         try:
-            return _normalize_leadership(adapter.leadership(node, timeout_s))
+            return _normalize_leadership(adapter.leadership(self.topology.host(node), timeout_s))
         except (Exception, SystemExit) as error:  # many clients raise if the node is down
             if not self._reported_error and not isinstance(error, OSError | Definite | Indefinite):
                 self._reported_error = True
-                self._say(f"leadership({node.name}) raised {with_place(error)}: it counts as no answer")
+                self._say(f"leadership({node}) raised {with_place(error)}: it counts as no answer")
             return None
 
 

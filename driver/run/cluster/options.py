@@ -7,8 +7,8 @@ from collections.abc import Iterable, Sequence
 from raftmon.adapters.capabilities import MoveLeader
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.raft_traits import traits_of
-from raftmon.monitor.raft.codecs.base import Codec
-from raftmon.monitor.raft.codecs.table import BUILT_IN, all_codecs, codec_of
+from raftmon.monitor.raft.codecs.base import Codec, load_built_in
+from raftmon.monitor.raft.codecs.table import all_codecs, codec_of, codecs_for
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.raft_wire import NAME, names_raft_codec, parse_settings, with_codec, with_half_commits
 from raftmon.setup.plugins.registry import is_file
@@ -53,12 +53,13 @@ def spoken_codec(adapter: object, codecs: Iterable[str] = ()) -> Codec | None:
     does not exist or cannot be loaded.
     """
     codecs = tuple(codecs)
-    available = all_codecs(list_codecs(adapter, codecs))
+    name = getattr(adapter, "name", None)
+    available = codecs_for(name, list_codecs(adapter, codecs))
     speaks = hooks(adapter).speaks
-    codec = available[0] if names_raft_codec(speaks) else codec_of(getattr(adapter, "name", None), available, speaks)
+    codec = available[0] if names_raft_codec(speaks) else codec_of(name, available, speaks)
     if codec is None and codecs:  # a file whose ``systems`` do not name the adapter
         codec = available[0]
-    elif codec is not None and codecs and codec in BUILT_IN:
+    elif codec is not None and codecs and codec in load_built_in():
         notify_once(f"--codec {codecs[0]} does not name this adapter in its systems, so {codec.name} reads the nodes")
     return None if hooks(adapter).peers_use_tls else codec
 
@@ -78,7 +79,7 @@ def list_codecs(adapter: object, given: tuple[str, ...]) -> tuple[str, ...]:
     candidates = all_codecs([declared] if declared else given)
     # Prefer a file or an installed codec that names the adapter.
     fitting = codec_of(getattr(adapter, "name", None), candidates)
-    own = None if declared or fitting in BUILT_IN else fitting
+    own = None if declared or fitting in load_built_in() else fitting
     if own is None and not declared and not given:
         return (speaks,)
 

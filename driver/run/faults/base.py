@@ -85,7 +85,7 @@ def of_rules(target: Target, name: str, what: str = "stopped", noun: str = "pack
     if not matched:
         return Receipt("inconclusive", "nothing was sent on those links while it was active")
     if not acted:
-        return Receipt("mismatch", f"{matched:,} {noun} met it and none was {what}")
+        return Receipt("mismatch", f"{matched:,} {noun} matched, and none was {what}")
     return Receipt("confirmed", f"{acted:,} of {matched:,} {noun} {what}")
 
 
@@ -100,7 +100,9 @@ class Effect:
     ``lost_data`` has pairs of a node and a description of what its disk lost. ``began_ns`` is when the fault first
     acted (CLOCK_MONOTONIC). By default, that is its first signal or rule on the cluster, or else the return of its
     ``start``. Set ``changes_members`` if the fault adds or removes members, so that a majority of the first members is
-    not required. raftmon fills in ``mechanisms`` and ``at_sender`` for its own faults.
+    not required.
+
+    - ``mechanisms``, ``at_sender``: raftmon fills them in for its own faults
     """
 
     sentence: str
@@ -190,7 +192,7 @@ class Background:
         self._thread = threading.Thread(target=run, name=self._name, daemon=True)
         self._thread.start()
 
-    def repeat(self, every_s: float, work: Callable[[], None]) -> None:
+    def repeat(self, every_s: float, work: Callable[[], object]) -> None:
         """Start the thread, and call ``work`` after each ``every_s`` seconds until ``over`` is set."""
 
         def loop() -> None:

@@ -7,6 +7,7 @@ text. It raises InputError if the text is invalid.
 from __future__ import annotations
 
 from collections.abc import Callable
+from enum import StrEnum
 from functools import partial
 from typing import Any
 
@@ -15,12 +16,13 @@ from raftmon.driver.quantities import duration_s
 from raftmon.driver.run.faults.base import ROLES, SELECTORS, Fault, FaultKind, FaultOption
 from raftmon.driver.run.faults.clients import IsolateClients, KillClients, PauseClients, RestartClients
 from raftmon.driver.run.faults.clocks import CLOCKS, ClockFault
-from raftmon.driver.run.faults.disks import BriefPowerCut, DiskFault, PowerCut, bit_flip, wal_damage
+from raftmon.driver.run.faults.disks import BriefPowerCut, DiskFault, bit_flip, power_cut, wal_damage
 from raftmon.driver.run.faults.links import BadLinks, Cut, Halves, Intermittent, Jam, MessageFault, Partition
 from raftmon.driver.run.faults.membership import JoinAsLearners, MemberFault
 from raftmon.driver.run.faults.nodes import DutyCycle, KillFault, KillN, PauseFault, Restart, StopFault, Throttle
 from raftmon.driver.run.faults.versions import ApiFault, EnableDowngrade, RollingDowngrade, RollingUpgrade, Upgrade
 from raftmon.setup.disks.disk import OPERATIONS, DiskBehaviour
+from raftmon.setup.disks.pages import CutShare, Disk, Loss
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.mechanisms import check_peers
 
@@ -69,6 +71,15 @@ def part(name: str, option: str, text: str) -> float:
     if not 0.01 <= (share := chance(name, option, text)) < 1:
         raise InputError(f"--fault {name}: {option}={text}: give 1% to 99%")
     return share
+
+
+def _choose_from(choices: type[StrEnum]) -> Callable[[str, str, str], StrEnum]:
+    def parse(name: str, option: str, text: str) -> StrEnum:
+        if text not in list(choices):
+            raise InputError(f"--fault {name}: {option}={text} is unknown (available: {', '.join(choices)})")
+        return choices(text)
+
+    return parse
 
 
 def _parse_is_silence(name: str, _option: str, text: str) -> bool | None:
@@ -490,7 +501,7 @@ FAULTS: dict[str, FaultKind] = {
         hard=DAMAGE,
     ),
     "wal-unsynced": FaultKind(
-        lambda name, node: BriefPowerCut(name, node, 0.0, 0.0),
+        lambda name, node: BriefPowerCut(name, node, CutShare()),
         "SIGKILL, drop what the node had not synced, restart",
         NODE,
         disks=True,
@@ -508,12 +519,23 @@ FAULTS: dict[str, FaultKind] = {
         hard=DAMAGE,
     ),
     "power-cut": FaultKind(
-        PowerCut,
+        power_cut,
         "kills nodes and loses everything they had not synced",
         {
             **DISK,
             "keep": FaultOption("0", "probability that an unsynced page reached the disk", parse=chance),
             "torn": FaultOption("0", "probability that it did so partially (torn)", parse=chance),
+            "lose": FaultOption(
+                "scattered",
+                "which of a file's unsynced pages: scattered (as keep says), first, or tail (from a random sector on)",
+                parse=_choose_from(Loss),
+            ),
+            "disk": FaultOption(
+                "ext4",
+                "ext4; renames (also undoes renames and removals until their folder is synced); posix (also creations)",
+                parse=_choose_from(Disk),
+            ),
+            "wait": FaultOption("0s", "wait this long for a sync, and cut the power during it", parse=seconds),
         },
         disks=True,
         hard=POWER_CUT,

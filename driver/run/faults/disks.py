@@ -10,9 +10,10 @@ an unreadable entry forever, without ever listening to its peers.
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from random import Random
@@ -28,8 +29,8 @@ from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Una
 from raftmon.driver.run.faults.data_evidence import has_data
 from raftmon.driver.run.faults.nodes import KillFault, NodeFault, Restart
 from raftmon.setup.binaries.libfuse import provide_libfuse
-from raftmon.setup.disks.disk import DiskBehaviour, why_not
-from raftmon.setup.disks.pages import CutShare
+from raftmon.setup.disks.disk import DiskBehaviour, NodeDisk, why_not
+from raftmon.setup.disks.pages import CutShare, Disk, Loss
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.waiting import until
@@ -369,20 +370,25 @@ class _OnDisks(NodeFault):
 
 
 class PowerCut(_OnDisks, KillFault):
-    """Kills nodes, silences their hosts, and removes their unsynced data. They are restarted when the fault ends."""
+    """Kills nodes, silences their hosts, and removes their unsynced data. They are restarted when the fault ends.
 
-    def __init__(self, name: str, node: str, keep: float, torn: float) -> None:
+    The cut waits up to ``wait_s`` until each node is inside a sync, because a server has little to lose otherwise.
+    """
+
+    def __init__(self, name: str, node: str, surviving: CutShare, wait_s: float = 0.0) -> None:
         super().__init__(name, node)
-        self._surviving_share = CutShare(keep, torn)
+        self._surviving_share = surviving
+        self._wait_s = wait_s
         self._unreached = ""  # why the cut could not reach the server's data
 
     def start(self, target: Target, random: Random) -> Effect:
         """Cut the power of the selected nodes that are alive. All are killed before the first disk is changed."""
         nodes = self._select_alive(target, random)
-        target.silence_hosts(nodes)
-        for node in nodes:
-            self._affected.append(node)
-            target.kill(node, host=True)
+        with _inside_syncs([target.disk(node) for node in nodes if self._wait_s], self._wait_s):
+            target.silence_hosts(nodes)
+            for node in nodes:
+                self._affected.append(node)
+                target.kill(node, host=True)
 
         self._unreached = _describe_unreached_data(target, nodes)
         losses = {node: describe_loss(target.disk(node).cut(self._surviving_share)) for node in nodes}
@@ -393,6 +399,25 @@ class PowerCut(_OnDisks, KillFault):
     def receipt(self, target: Target) -> Receipt:
         """Return the receipt of the kill, which is inconclusive if the server keeps its data elsewhere."""
         return Receipt("inconclusive", self._unreached) if self._unreached else super().receipt(target)
+
+
+def power_cut(name: str, node: str, keep: float, torn: float, lose: Loss, disk: Disk, wait: float) -> PowerCut:
+    """Return the fault ``power-cut`` with these options. Raises InputError if they contradict each other."""
+    if lose is not Loss.SCATTERED and (keep or torn):
+        raise InputError(f"--fault {name}: lose={lose} says which pages stay: leave out keep and torn")
+    return PowerCut(name, node, CutShare(keep, torn, lose, disk), wait)
+
+
+@contextlib.contextmanager
+def _inside_syncs(disks: Sequence[NodeDisk], wait_s: float) -> Iterator[None]:
+    """Stall the syncs of some disks during a block. It begins when each has a sync waiting, or after ``wait_s``."""
+    key = f"power cut {next(_NUMBERS)}"
+    with contextlib.ExitStack() as stalls:
+        for disk in disks:
+            disk.inject(key, DiskBehaviour(stall=("fsync",)))
+            stalls.callback(disk.heal, key)
+        until(lambda: all(disk.count_affected(key) for disk in disks), wait_s)
+        yield
 
 
 class BriefPowerCut(Restart, PowerCut):
@@ -477,12 +502,12 @@ class DiskFault(_OnDisks):
         """Return a receipt with the number of calls that were slowed, failed, or found no space."""
         calls = {node: target.disk(node).count_affected(self._key) for node in self._affected}
         if not sum(calls.values()):
-            why = "no read, write or sync of the chosen kind met it"
+            why = "no read, write or sync of the chosen kind was called"
             if self._room_bytes is not None:
                 why = "no write needed more space than was left"
             return Receipt("inconclusive", why)
         counts = ", ".join(f"{count:,} calls of {node}" for node, count in calls.items() if count)
-        return Receipt("confirmed", f"{counts} met it")
+        return Receipt("confirmed", f"it affected {counts}")
 
     def stop(self, target: Target) -> None:
         """Restore the disks, and start the nodes that died. Only a node whose calls failed may also be restarted."""

@@ -94,9 +94,7 @@ class HoldingTarget:
     def resume(self, node: str) -> None:
         """Resume a node, unless another holder or a rule keeps it paused."""
         with self._holds.changed:
-            holders = self._holds.paused.get(node, {})
-            holders.pop(self._holder.name, None)
-            if not (holders or self._holds.is_paused_by_rule(node)):
+            if self._holds.release_pause(node, self._holder):
                 self._target.resume(node)
 
     def __getattr__(self, name: str) -> Any:

@@ -16,7 +16,7 @@ from pathlib import Path
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import PacketView
-from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.codecs.base import load_built_in
 from raftmon.monitor.raft.database.contents import is_finished
 from raftmon.monitor.raft.database.reading import supply_columns
 from raftmon.monitor.raft.treatment import MESSAGE_EFFECTS, REMOVALS, Arrival, Fate
@@ -70,7 +70,7 @@ def supply_fates(connection: sqlite3.Connection, capture: Path) -> None:
 def _find_dropped_packets(treated: list[sqlite3.Row]) -> frozenset[int]:
     """Return the last packets of the messages with a dropped segment, except on connections known to be spliced."""
     # Splicing shifts sequence numbers, so the receiver's acknowledgements do not fit the sender's segments.
-    edited_in_place = {codec.name for codec in BUILT_IN if codec.editable}
+    edited_in_place = {codec.name for codec in load_built_in() if codec.editable}
     edited = [row for row in treated if row["action"] in MESSAGE_EFFECTS]
     spliced = {row["channel"] for row in edited if row["system"] not in edited_in_place}
     return frozenset(

@@ -12,17 +12,15 @@ from typing import Any, TypeVar
 from raftmon.driver.analysis.messages.formatting import shorten
 from raftmon.driver.escaping import neutral
 from raftmon.driver.run.faults.membership import JOIN_S
-from raftmon.driver.testing.cluster_fixture import FROZEN_TIMEOUT_S, TestCluster
+from raftmon.driver.testing.fixtures.cluster_fixture import FROZEN_TIMEOUT_S, TestCluster
+from raftmon.driver.testing.fixtures.hosts import resolve_host
+from raftmon.driver.testing.fixtures.members_fixture import TestMembers
 from raftmon.driver.testing.frozen.cluster import FrozenCluster
-from raftmon.driver.testing.frozen.journal import Outcome
-from raftmon.driver.testing.hosts import resolve_host
-from raftmon.driver.testing.members_fixture import TestMembers
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.steering.pending import Pending
 
 T = TypeVar("T")
 
-MAX_DELIVERIES = 10_000
 _MAX_POLLS = 60  # a call may sleep between two of its requests
 _SHOWN_CHARACTERS = 32
 _POLL_S = 0.05
@@ -36,16 +34,16 @@ class BlockingCalls:
 
     def __init__(self, cluster: FrozenCluster) -> None:
         self.is_frozen = True
-        self._cluster = cluster
+        self.cluster = cluster
 
     @property
     def takes_steps(self) -> bool:
         """Whether the caller must take the steps for its own call. For a call in ``raft.begin``, the test does."""
-        return self.is_frozen and self._cluster.is_own_thread
+        return self.is_frozen and self.cluster.is_own_thread
 
     def begin(self, start: Callable[[], T]) -> T:
         """Return ``start()``, which starts a thread, once the nodes have reacted to that thread's request."""
-        with self._cluster.step() if self.takes_steps else contextlib.nullcontext():
+        with self.cluster.step() if self.takes_steps else contextlib.nullcontext():
             return start()
 
     def run(self, call: Callable[[], T], what: str, *, delivers: bool = True) -> T:
@@ -56,7 +54,7 @@ class BlockingCalls:
         pending = self.begin(lambda: Pending(functools.partial(contextvars.copy_context().run, call)))
         polls = 0
         while True:
-            if delivers and self.deliver_all():
+            if delivers and self.cluster.stabilize():
                 polls = 0
             if pending.ended_ns:
                 break
@@ -65,21 +63,12 @@ class BlockingCalls:
                 raise NotSetUp(f"{what} does not return while the cluster is frozen: {advice}")
             polls += 1
             pending.succeeded(_POLL_S)
-            self._cluster.observe()
+            self.cluster.observe()
 
         if pending.error is not None:
             raise pending.error
         result: T = pending.result
         return result
-
-    def deliver_all(self) -> int:
-        """Deliver messages until none is in flight, and return their number."""
-        in_flight = self._cluster.journal.in_flight
-        for count in range(MAX_DELIVERIES):
-            if not in_flight:
-                return count
-            self._cluster.move(in_flight[0], Outcome.DELIVERED)
-        raise NotSetUp(f"the nodes still answer each other after {MAX_DELIVERIES:,} messages")
 
     def adopt_client(self, client: object, node: str) -> None:
         """See ``FrozenMode``. The requests and their results are in the transcript."""
@@ -101,7 +90,7 @@ class BlockingCalls:
 
     def _request(self, request: Callable[[], T], name: str, node: str, subject: str) -> T:
         task = f"{name} {subject}".rstrip()
-        self._cluster.add_note(node, f"is asked to {task}", is_cause=True)
+        self.cluster.add_note(node, f"is asked to {task}", is_cause=True)
         token = _is_requesting.set(True)
         try:
             result = request()  # an error is not noted, because it may be a timeout in real time
@@ -109,9 +98,9 @@ class BlockingCalls:
             _is_requesting.reset(token)
 
         if name in ("read", "read_local"):
-            self._cluster.add_note(node, f"reads {subject}={_abbreviate(result)}")
+            self.cluster.add_note(node, f"reads {subject}={_abbreviate(result)}")
         else:
-            self._cluster.add_note(node, f"acknowledges {subject if name in _PLAIN_REQUESTS else task}")
+            self.cluster.add_note(node, f"acknowledges {subject if name in _PLAIN_REQUESTS else task}")
         return result
 
 
@@ -136,8 +125,9 @@ def _abbreviate(value: object) -> str:
 class FrozenMembers(TestMembers):
     """``raft.members`` of a frozen test. Each change delivers all messages, before and after its request."""
 
-    def __init__(self, cluster: TestCluster, calls: BlockingCalls) -> None:
+    def __init__(self, cluster: TestCluster, calls: BlockingCalls, leaving: set[str]) -> None:
         super().__init__(cluster)
+        self._leaving = leaving
         self._calls = calls
 
     @property
@@ -161,15 +151,17 @@ class FrozenMembers(TestMembers):
         self._run(functools.partial(super().add, node, learner=learner, start=start and not starts_later), "add")
         if starts_later:
             self._cluster.inner.start(node)
-            self._calls.deliver_all()
+            self._calls.cluster.stabilize()
 
     def promote(self, node: str, timeout_s: float = JOIN_S) -> None:
         self._run(functools.partial(super().promote, node, timeout_s), "promote")
 
     def remove(self, node: str) -> None:
+        node = resolve_host(self._cluster, "members.remove", node)
+        self._leaving.add(node)
         self._run(functools.partial(super().remove, node), "remove")
 
     def _run(self, change: Callable[[], None], name: str) -> None:
         if self._calls.takes_steps:
-            self._calls.deliver_all()
+            self._calls.cluster.stabilize()
         self._calls.run(change, f"members.{name}")

@@ -18,7 +18,7 @@ _POLL_S = 0.001
 
 
 class NodeClocks(Protocol):
-    """The clocks of all running nodes, which stand from the beginning. Creating them raises InputError."""
+    """The clocks of all running nodes, which are stopped at once. Creating them raises InputError."""
 
     def adopt(self, node: str) -> None:
         """Stop the clock of a node that has just been started."""
@@ -29,12 +29,15 @@ class NodeClocks(Protocol):
     def advance(self, nodes: Collection[str], duration_ns: int) -> None:
         """Move the clocks of some nodes ahead."""
 
+    def list_unpaused(self) -> list[int]:
+        """Return the Go programs that run while their clocks stand."""
+
     def release(self) -> None:
         """Let time run again."""
 
 
 class ExactClocks:
-    """The nodes run, and their clocks stand. However long a step takes, no time passes in it."""
+    """The nodes run, and their clocks stand still. However long a step takes, no time passes in it."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -54,14 +57,17 @@ class ExactClocks:
             return bool(self._pids[node]) or not pids
 
         if not until(find_servers, _START_S, _POLL_S):
-            raise InputError(f"the server of {node} is not a Go program, so its clock cannot stand while it runs")
-        self._clocks.stop([pid for node in self._cluster.alive() for pid in self._pids.get(node, ())])
+            raise InputError(f"the server of {node} is not a Go program, so its clock cannot be stopped while it runs")
+        self._clocks.stop(self.list_unpaused())
 
     def running(self, nodes: Collection[str]) -> contextlib.AbstractContextManager[None]:
         return contextlib.nullcontext()
 
     def advance(self, nodes: Collection[str], duration_ns: int) -> None:
         self._clocks.advance([pid for node in nodes for pid in self._pids[node]], duration_ns)
+
+    def list_unpaused(self) -> list[int]:
+        return [pid for node in self._cluster.alive() for pid in self._pids.get(node, ())]
 
     def release(self) -> None:
         self._clocks.release()
@@ -98,6 +104,9 @@ class PausedClocks:
     def advance(self, nodes: Collection[str], duration_ns: int) -> None:
         for node in nodes:
             self._freezers[node].advance(duration_ns)
+
+    def list_unpaused(self) -> list[int]:
+        return []
 
     def release(self) -> None:
         for freezer in self._freezers.values():

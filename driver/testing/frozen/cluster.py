@@ -6,20 +6,21 @@ import contextlib
 import threading
 import time
 from collections import deque
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 
 import psutil
 
 from raftmon.driver.analysis.sequences.node_notes import NodeNote
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.members import REMOVED
+from raftmon.driver.testing.fixtures.recorded_messages import LiveMessages
 from raftmon.driver.testing.frozen.clocks import ExactClocks, NodeClocks, PausedClocks
 from raftmon.driver.testing.frozen.idleness import IdlenessWatcher
 from raftmon.driver.testing.frozen.journal import HeldMessage, Journal, Outcome, Step
 from raftmon.driver.testing.frozen.transfers import LargeTransfers
 from raftmon.driver.testing.outcomes import NotSetUp
-from raftmon.driver.testing.recorded_messages import LiveMessages
 from raftmon.driver.testing.stepping.stepped_cluster import SteppedCluster
-from raftmon.driver.testing.stepping.stepped_network import is_idle_heartbeat, take_network
+from raftmon.driver.testing.stepping.stepped_network import SteppedNetwork, is_idle_heartbeat, take_network
 from raftmon.monitor.raft.database.contents import read_member_names
 from raftmon.monitor.raft.database.query import Filter
 from raftmon.monitor.raft.database.reading import want_at_once
@@ -27,6 +28,7 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.process.clocks import why_not_clocks
 from raftmon.setup.util.waiting import until
 
+MAX_DELIVERIES = 10_000
 _PATIENCE_S = 60.0
 _POLL_S = 0.002
 
@@ -37,6 +39,8 @@ class FrozenCluster(SteppedCluster):
     The thread that has created it takes the steps. Any thread may call ``add_note``, ``change_node`` and
     ``record_arrivals``.
     """
+
+    network: SteppedNetwork
 
     def __init__(self, cluster: Cluster, group: str) -> None:
         if reason := why_not_clocks():
@@ -58,16 +62,16 @@ class FrozenCluster(SteppedCluster):
             self._recording = LiveMessages(cluster.folder.path)
             stack.callback(self._recording.database.close)
 
-            self.held = stack.enter_context(contextlib.closing(take_network(cluster, group)))
-            if self.held.why_not is not None:
-                raise InputError(self.held.why_not)
-            self._clocks: NodeClocks = (ExactClocks if self.held.needs_no_time else PausedClocks)(cluster)
+            self.network = stack.enter_context(contextlib.closing(take_network(cluster, group)))
+            if self.network.why_not is not None:
+                raise InputError(self.network.why_not)
+            self._clocks: NodeClocks = (ExactClocks if self.network.needs_no_time else PausedClocks)(cluster)
             stack.callback(self._clocks.release)
 
-            self._idleness = IdlenessWatcher(self._list_disk_users)
-            super().__init__(self.held, self._idleness, _list_descendants)
+            self._idleness = IdlenessWatcher(self._list_disk_users, self._clocks.list_unpaused)
+            super().__init__(self.network, self._idleness, _list_descendants)
             stack.callback(super().close)
-            self.journal = Journal(keep_order=not self.held.outlives_sender)
+            self.journal = Journal(keep_order=not self.network.outlives_sender)
             self._stack = stack.pop_all()
 
     def close(self) -> None:
@@ -89,19 +93,22 @@ class FrozenCluster(SteppedCluster):
         with self._clocks.running(nodes or self._lives):
             while True:
                 sent += self.settle(list, _PATIENCE_S)
-                if not self.is_idle:
-                    raise NotSetUp(f"{self._idleness.name_busy()} was still working {_PATIENCE_S:g} s after a step")
+                self._require_idle(self.is_idle)
                 if self._transfers.may_be_unfinished():
                     continue
                 with self._changing:  # a thread that kills or starts a node also sleeps at times
                     if not self._note_lives(step):
                         break
         self.journal.add_sent(sent)
-        if not (is_tick or self.held.needs_no_time):  # such a node's timer may fire during any step
+        if not (is_tick or self.network.needs_no_time):  # such a node's timer may fire during any step
             self.hide([held for held in step.sent if is_idle_heartbeat(held.taken)])
         self._lose_undeliverable()
         for is_cause, note in sorted(self._notes.popleft() for _ in range(len(self._notes))):
             (step.notes if is_cause else step.answers).append(note)
+
+    def _require_idle(self, is_idle: bool) -> None:
+        if not is_idle:
+            raise NotSetUp(f"{self._idleness.name_busy()} was still working {_PATIENCE_S:g} s after a step")
 
     def observe(self) -> Step:
         """Take a step without an act, for what other threads and rules have done."""
@@ -112,11 +119,26 @@ class FrozenCluster(SteppedCluster):
         """Add a sentence to the current step: before its messages if it ``is_cause``, and else after them."""
         self._notes.append((is_cause, NodeNote(0, node, predicate)))
 
-    def move(self, held: HeldMessage, outcome: Outcome) -> None:
-        """Deliver a message or a copy."""
-        with self.step([held.taken.target]):
-            self.journal.handle(held, outcome)
-            self.held.give(held.taken)
+    def deliver(self, messages: Sequence[HeldMessage], outcome: Outcome = Outcome.DELIVERED) -> list[HeldMessage]:
+        """Deliver messages or their copies, each in a step of its own. Return those that have arrived."""
+        arrived = []
+        for held in messages:
+            if held.outcome is Outcome.LOST:  # an earlier one has ended its receiver
+                continue
+            with self.step([held.taken.target]):
+                self.journal.handle(held, outcome)
+                self.network.give(held.taken)
+            arrived.append(held)
+        return arrived
+
+    def stabilize(self, select: Callable[[], Sequence[HeldMessage]] | None = None) -> list[HeldMessage]:
+        """Deliver what ``select`` returns (default: all) until it returns nothing, and return that. Raises NotSetUp."""
+        delivered: list[HeldMessage] = []
+        while ready := select() if select else list(self.journal.in_flight):
+            if len(delivered) >= MAX_DELIVERIES:
+                raise NotSetUp(f"the nodes still answer each other after {len(delivered):,} messages")
+            delivered += self.deliver(ready)
+        return delivered
 
     def drop(self, messages: Sequence[HeldMessage]) -> None:
         """Discard messages. Their sender may notice, if each is a call."""
@@ -136,7 +158,8 @@ class FrozenCluster(SteppedCluster):
         with self.step() as step:
             yield
             messages = self.journal.find_released(held, monitor.held())
-            step.released += [each.id for each in messages if self._can_arrive(each.source, each.target)]
+            can_pass = self.network.can_pass
+            step.released += [each.id for each in messages if can_pass(each.source, each.target, self._lives)]
 
     def hide(self, messages: Sequence[HeldMessage]) -> None:
         """Discard messages of the last step, and leave them out of the transcript."""
@@ -145,7 +168,7 @@ class FrozenCluster(SteppedCluster):
     def tick(self, nodes: Collection[str]) -> Step:
         """Move the clocks of some nodes ahead by one interval between heartbeats."""
         with self.step(nodes, is_tick=True) as step:
-            self._clocks.advance(nodes, round(self.held.tick_s * 1e9))
+            self._clocks.advance(nodes, round(self.network.tick_s * 1e9))
         return step
 
     def note(self, node: str, predicate: str) -> None:
@@ -177,18 +200,20 @@ class FrozenCluster(SteppedCluster):
             return False
         for node, pid in before.items():
             if self._lives.get(node) != pid:
-                is_killed = node in self._cluster.holds.dead or self._cluster.lives.is_killed_by_rule(node)
-                step.lives.append(NodeNote(0, node, "was killed" if is_killed else "has exited", ends_process=True))
+                step.lives.append(NodeNote(0, node, self._describe_end(node), ends_process=True))
         step.lives += [NodeNote(0, node, "was started") for node, pid in self._lives.items() if before.get(node) != pid]
         self.watch_processes()
         return True
 
-    def _can_arrive(self, source: str, target: str) -> bool:
-        return target in self._lives and (source in self._lives or self.held.outlives_sender)
+    def _describe_end(self, node: str) -> str:
+        # A removed member may exit by itself, in a race with the kill by ``members.remove``.
+        is_removed = self._cluster.member_roles.get(node) == REMOVED
+        is_killed = node in self._cluster.holds.dead or self._cluster.lives.is_killed_by_rule(node)
+        return "was killed" if is_killed and not is_removed else "has exited"
 
     def _lose_undeliverable(self) -> None:
         def is_lost(held: HeldMessage) -> bool:
-            return not self._can_arrive(held.taken.source, held.taken.target)
+            return not self.network.can_pass(held.taken.source, held.taken.target, self._lives)
 
         # Whether a message to a dead node reaches the wire depends on when its sender notices the broken connection.
         self.hide([held for held in self.journal.steps[-1].sent if held in self.journal.in_flight and is_lost(held)])
@@ -197,7 +222,7 @@ class FrozenCluster(SteppedCluster):
     def _discard(self, messages: Sequence[HeldMessage], outcome: Outcome) -> None:
         for held in messages:
             self.journal.handle(held, outcome)
-        self.held.lose([held.taken.message for held in messages])
+        self.network.lose([held.taken.message for held in messages])
 
     def catch_up(self) -> None:
         """Bring the journal's ``messages`` up to date. Raises NotSetUp if the recording lacks a held one."""
@@ -210,7 +235,7 @@ class FrozenCluster(SteppedCluster):
         assert self._cluster.monitor is not None
         self._cluster.monitor.lose(0)  # no message has this number, but any request passes the packets to the recorder
         self._idleness.reached(_PATIENCE_S)
-        self.journal.add_sent(self.held.new())  # what a node sent just before it was stopped
+        self.journal.add_sent(self.network.new())  # what a node sent just before it was stopped
         messages = sorted(self._recording.select(Filter(after_id=self._last_id)), key=lambda message: message.id)
         self._last_id = max([self._last_id, *(message.id for message in messages)])
         self.journal.add_recorded(message for message in messages if message.id > 0 and message.group == self._group)
@@ -218,14 +243,18 @@ class FrozenCluster(SteppedCluster):
         return self.journal.is_recorded
 
     def record_arrivals(self) -> None:
-        """See ``FrozenMode``. No step does this, because an acknowledgement may take 40 ms. Raises NotSetUp."""
+        """See ``FrozenMode``. On the test's own thread, also wait until the recorder has stored them. Raises NotSetUp.
+
+        Questions call this, and steps do not: an inserted message has arrived only with an acknowledgement, which its
+        receiver may delay by 40 ms.
+        """
         assert self._cluster.monitor is not None
         if self.is_own_thread:
             self.catch_up()  # first, so that the transcript does not depend on the test's questions
         if not until(self._cluster.monitor.record_deliveries, _PATIENCE_S, _POLL_S):
             raise NotSetUp("the monitor does not stop delivering messages")
-        if self.is_own_thread and not self._idleness.reached(_PATIENCE_S):
-            raise NotSetUp(f"{self._idleness.name_busy()} was still working {_PATIENCE_S:g} s after a step")
+        if self.is_own_thread:
+            self._require_idle(self._idleness.reached(_PATIENCE_S))
 
     def select(self, condition: str, messages: Sequence[HeldMessage]) -> list[HeldMessage]:
         """Return those of the messages that match a filter. Raises InputError."""

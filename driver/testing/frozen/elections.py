@@ -7,11 +7,11 @@ from collections.abc import Collection, Sequence
 
 from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.driver.analysis.account.record import Role
+from raftmon.driver.testing.fixtures.recorded_messages import Message
 from raftmon.driver.testing.frozen.cluster import FrozenCluster
 from raftmon.driver.testing.frozen.journal import HeldMessage, Outcome
 from raftmon.driver.testing.frozen.states import NodeState, NodeStates
 from raftmon.driver.testing.outcomes import NotSetUp
-from raftmon.driver.testing.recorded_messages import Message
 
 _REQUESTS = ("MsgPreVote", "MsgVote")
 _BALLOTS = (*_REQUESTS, "MsgPreVoteResp", "MsgVoteResp")
@@ -45,7 +45,7 @@ class Elections:
         """Tick each node until it asks for votes. What they send is lost without a trace, except ``shown_kinds``."""
         waiting = set(nodes)
         requests: list[Message] = []
-        for _ in range(math.ceil(_MAX_TIMEOUTS * self._traits.election_timeout_s[1] / self._cluster.held.tick_s)):
+        for _ in range(math.ceil(_MAX_TIMEOUTS * self._traits.election_timeout_s[1] / self._cluster.network.tick_s)):
             if not waiting:
                 break
             step = self._cluster.tick(waiting)
@@ -87,6 +87,6 @@ class Elections:
             if held not in older and held.taken.kind in _BALLOTS and node in (held.taken.source, held.taken.target)
         ]:
             if {ballots[0].taken.source, ballots[0].taken.target} <= {node, *voters}:
-                self._cluster.move(ballots[0], Outcome.DELIVERED)
+                self._cluster.deliver(ballots[:1])
             else:
                 self._cluster.drop(ballots[:1])

@@ -16,20 +16,20 @@ from raftmon.driver.analysis.account.record import Role
 from raftmon.driver.analysis.logs.grid import LogGrid, NodeLog
 from raftmon.driver.analysis.logs.reading import read_logs
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.testing.client_host import stays_on_router
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.frozen.calls import MAX_DELIVERIES, BlockingCalls, FrozenMembers
-from raftmon.driver.testing.frozen.cluster import FrozenCluster
+from raftmon.driver.testing.fixtures.client_host import stays_on_router
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.fixtures.hosts import takes_nodes
+from raftmon.driver.testing.fixtures.monitor_fixture import TestMonitor
+from raftmon.driver.testing.fixtures.observed_cluster import ObservedCluster
+from raftmon.driver.testing.fixtures.recorded_messages import Message
+from raftmon.driver.testing.frozen.calls import BlockingCalls, FrozenMembers
+from raftmon.driver.testing.frozen.cluster import MAX_DELIVERIES, FrozenCluster
 from raftmon.driver.testing.frozen.elections import Elections
 from raftmon.driver.testing.frozen.journal import HeldMessage, Outcome
 from raftmon.driver.testing.frozen.rules import find_timed_rules
 from raftmon.driver.testing.frozen.transcript import Transcript
-from raftmon.driver.testing.golden import compare_with_file, compare_with_text, name_release
-from raftmon.driver.testing.hosts import takes_nodes
-from raftmon.driver.testing.monitor_fixture import TestMonitor
-from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
-from raftmon.driver.testing.recorded_messages import Message
+from raftmon.driver.testing.reporting.golden import compare_with_file, compare_with_text, name_release
 from raftmon.driver.testing.steering.clients import NodeClient
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.network import ANY, Where
@@ -43,6 +43,7 @@ Selection = str | Message | Iterable[Message]
 
 _FIRST_KEY = 1001  # the start uses a varying number of keys
 _SHOWN_MESSAGES = 6
+_SHOWN_LINES = 30
 
 
 def _ordinary_unless_frozen(method: Method) -> Method:
@@ -51,7 +52,7 @@ def _ordinary_unless_frozen(method: Method) -> Method:
     @functools.wraps(method)
     def call(self: FrozenRaft, *arguments: Any, **keywords: Any) -> Any:
         __tracebackhide__ = True
-        chosen = method if self.is_frozen and self._calls.takes_steps else getattr(TestRaft, method.__name__)
+        chosen = method if self._takes_steps else getattr(TestRaft, method.__name__)
         return chosen(self, *arguments, **keywords)
 
     return cast("Method", call)
@@ -95,6 +96,10 @@ class FrozenRaft(TestRaft):
         """Whether time stands still."""
         return self._inner.frozen is self
 
+    @property
+    def _takes_steps(self) -> bool:
+        return self.is_frozen and self._calls.takes_steps
+
     def prepare(self) -> None:
         """Freeze the cluster, and let its first node win an election, so that every timer is in a known state."""
         super().prepare()
@@ -107,14 +112,14 @@ class FrozenRaft(TestRaft):
         self._calls = BlockingCalls(self._cluster)
         self._elections = Elections(self._cluster, self.traits, self.nodes, self.term)
         self._inner.frozen = self
-        self.members = self.cluster.members = FrozenMembers(self.cluster, self._calls)
+        self.members = self.cluster.members = FrozenMembers(self.cluster, self._calls, self._inner.leaving)
         for (_host, node), client in self.cluster._clients.items():  # those of earlier fixtures
             self.adopt_client(client, node)
         self._cluster.observe()
         self.check_rules()
 
         self.monitor.switch_set_up(on=True)
-        self._calls.deliver_all()
+        self._cluster.stabilize()
         first, *others = self._inner.alive()
         self._elections.elect(first, others)
         self._level_logs(first)
@@ -125,9 +130,9 @@ class FrozenRaft(TestRaft):
 
     def _level_logs(self, leader: str) -> None:
         """Deliver everything, and a heartbeat, after which the leader repairs every log."""
-        self._calls.deliver_all()
+        self._cluster.stabilize()
         self._cluster.tick([leader])
-        self._calls.deliver_all()
+        self._cluster.stabilize()
         self.nodes = [leader, *(node for node in self._inner.alive() if node != leader)]
         self.term = self._elections.read_state(leader).term
         self.index = self._last_sent(leader)
@@ -207,11 +212,11 @@ class FrozenRaft(TestRaft):
         """
         cluster = self._require_frozen("transfer")
         self._require_running("transfer", [node])
-        if not cluster.held.stands:
+        if not cluster.network.stands:
             not_applicable("in this system only a node's own timer starts an election")
         cluster.note(node, "is made to campaign")
         with cluster.step() as step:
-            cluster.held.stand(node)
+            cluster.network.stand(node)
         cluster.catch_up()
         requests = [message for message in cluster.journal.list_sent(step) if message.kind == "MsgVote"]
         self.need(requests, f"{node} did not campaign: is it a voter, and has it applied all changes of the members?")
@@ -264,7 +269,7 @@ class FrozenRaft(TestRaft):
 
         As ``drop`` and ``duplicate``, it raises NotSetUp if a filter selects nothing.
         """
-        return self._move(self._select_some("deliver", which, count), Outcome.DELIVERED)
+        return self._deliver(self._select_some("deliver", which, count))
 
     def drop(self, which: Selection = "", *, count: int | None = None) -> list[Message]:
         """Discard and return the selected messages in flight, or the first ``count``. ``drop()`` may find none."""
@@ -277,7 +282,7 @@ class FrozenRaft(TestRaft):
         """Deliver copies of the selected messages, which stay in flight. A delivered ``Message`` arrives once more."""
         if reason := self.codec.refuses.get("duplicate"):
             not_applicable(f"duplicate is impossible with {self.codec.name}: {reason}")
-        return self._move(self._select_some("duplicate", which, count), Outcome.COPIED)
+        return self._deliver(self._select_some("duplicate", which, count), Outcome.COPIED)
 
     @takes_nodes("raft", "nodes")
     def stabilize(self, *nodes: str, only: str = "") -> list[Message]:
@@ -285,11 +290,11 @@ class FrozenRaft(TestRaft):
 
         With the filter ``only``, all other messages stay in flight. No time passes.
         """
-        delivered: list[HeldMessage] = []
-        while ready := [held for held in self._select("stabilize", only) if not nodes or held.taken.target in nodes]:
-            self.need(len(delivered) < MAX_DELIVERIES, f"the nodes still answer each other after {len(delivered):,}")
-            delivered += self._move_each(ready, Outcome.DELIVERED)
-        return self._list_messages(delivered)
+
+        def select() -> list[HeldMessage]:
+            return [held for held in self._select("stabilize", only) if not nodes or held.taken.target in nodes]
+
+        return self._list_messages(self._cluster.stabilize(select))
 
     def _select(self, call: str, which: Selection) -> list[HeldMessage]:
         cluster = self._require_frozen(call)
@@ -329,17 +334,10 @@ class FrozenRaft(TestRaft):
             lines.append(f"  and {len(messages) - _SHOWN_MESSAGES} more")
         return "\n".join(lines)
 
-    def _move(self, messages: Sequence[HeldMessage], outcome: Outcome) -> list[Message]:
-        return self._list_messages(self._move_each(messages, outcome))
-
-    def _move_each(self, messages: Sequence[HeldMessage], outcome: Outcome) -> list[HeldMessage]:
-        moved = []
-        for held in messages:
-            if held.outcome is not Outcome.LOST:  # an earlier one may have crashed its receiver
-                self._cluster.move(held, outcome)
-                moved.append(held)
+    def _deliver(self, messages: Sequence[HeldMessage], outcome: Outcome = Outcome.DELIVERED) -> list[Message]:
+        arrived = self._cluster.deliver(messages, outcome)
         self._require_alive(is_waiting=True)
-        return moved
+        return self._list_messages(arrived)
 
     def _list_messages(self, messages: Sequence[HeldMessage]) -> list[Message]:
         if messages:
@@ -350,10 +348,15 @@ class FrozenRaft(TestRaft):
 
     def catch_up(self) -> None:
         """Wait until ``peek`` sees all that was sent so far."""
-        if self.is_frozen and self._calls.takes_steps:
+        if self._takes_steps:
             self._cluster.catch_up()
         else:
-            self.record_arrivals()  # on this thread, ``peek`` waits for nothing
+            self._await_arrivals()  # on this thread, ``peek`` waits for nothing
+
+    def _await_arrivals(self) -> None:
+        """Wait until the recording has all messages and arrivals so far."""
+        self.record_arrivals()
+        if not self._takes_steps:
             super().catch_up()
 
     @_ordinary_unless_frozen
@@ -371,7 +374,7 @@ class FrozenRaft(TestRaft):
             result, _ = waiting.attempt(ask, (), (Definite, Indefinite))
             if result or not timeout_s or not in_flight:
                 return result or None
-            self._move_each(in_flight[:1], Outcome.DELIVERED)
+            self._deliver(in_flight[:1])
         return None
 
     @_ordinary_unless_frozen
@@ -405,7 +408,7 @@ class FrozenRaft(TestRaft):
     # Clients.
 
     def begin(self, call: Callable[[], Any]) -> Pending:
-        """Begin a call, such as a membership change. Its messages stay in flight."""
+        """Begin a call, such as a membership change, and return when it waits. Its messages stay in flight."""
         return self._calls.begin(functools.partial(super().begin, call))
 
     @takes_nodes("raft", "node")
@@ -475,8 +478,7 @@ class FrozenRaft(TestRaft):
 
     def logs(self) -> LogGrid:
         """Return the ``state`` of all nodes. ``print`` draws their logs."""
-        self.record_arrivals()
-        self.catch_up()
+        self._await_arrivals()
         grid = read_logs(Recording.open(self._inner.folder.path), group=self.group)
         return LogGrid(map(self._correct_role, grid.values())) if self.is_frozen else grid
 
@@ -490,10 +492,9 @@ class FrozenRaft(TestRaft):
 
     def _has_stepped_down(self, node: str) -> bool:
         """Whether a node says that it does not lead. No message shows that a leader has missed its quorum."""
-        system = self._inner.capability(Leader)
-        if system is None or not self.traits.check_quorum:
+        if self._inner.capability(Leader) is None or not self.traits.check_quorum:
             return False
-        question = self.begin(functools.partial(system.leadership, self._inner.topology.host(node), self.patience_s))
+        question = self.begin(functools.partial(self._inner.ask_status, node, self.patience_s))
         return question.succeeded() and question.result is not None and not question.result.leads
 
     def transcript(self) -> str:
@@ -504,6 +505,12 @@ class FrozenRaft(TestRaft):
         if self.is_frozen:
             self.catch_up()
         return self._transcript.format(self._cluster.member_names)
+
+    def format_last_steps(self) -> str:
+        """Return the end of the transcript, for the report of a failure."""
+        lines = self.transcript().splitlines()
+        left_out = len(lines) - _SHOWN_LINES
+        return "\n".join([f"… {left_out} more lines", *lines[left_out:]] if left_out > 1 else lines)
 
     def assert_transcript(self, expected: str | None = None) -> None:
         """Fail with a diff unless the transcript has the lines of ``expected``, or else those of the test's file.

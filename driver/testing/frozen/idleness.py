@@ -26,17 +26,20 @@ _MAX_NAP_S = 0.002
 class IdlenessWatcher:
     """See ``Watcher``. It also watches the other threads of this process, which must be on the router.
 
-    ``list_servers`` returns the processes that use disks. ``traffic`` stays equal while no packet is sent.
-    Raises InputError if the kernel does not show the system calls of threads.
+    ``list_servers`` returns the processes that use disks, and ``list_unpaused`` is that of ``NodeClocks``. ``traffic``
+    stays equal while no packet is sent. Raises InputError if the kernel does not show the system calls of threads.
     """
 
-    def __init__(self, list_servers: Callable[[], Collection[int]]) -> None:
+    def __init__(
+        self, list_servers: Callable[[], Collection[int]], list_unpaused: Callable[[], Collection[int]] = tuple
+    ) -> None:
         try:
             Path("/proc/thread-self/syscall").read_bytes()
         except OSError as error:
             raise InputError(f"{error.filename} cannot be read: {error.strerror}") from error
         self.traffic = b""
         self._list_servers = list_servers
+        self._list_unpaused = list_unpaused
         self._processes: dict[int, _Process] = {}
         self._servers: Collection[int] = ()
         self._devices = os.open("/proc/thread-self/net/dev", os.O_RDONLY | os.O_CLOEXEC)
@@ -46,8 +49,10 @@ class IdlenessWatcher:
         """Watch these processes, in this order. New threads are always found."""
         if pids is not None:
             known, self._processes = self._processes, {}
+            napping = {os.getpid(), *self._list_unpaused()}
             for pid in (os.getpid(), *pids):
                 self._processes[pid] = known.pop(pid) if pid in known else _Process(pid)
+                self._processes[pid].naps_at_work = pid in napping
             for process in known.values():
                 process.close()
             self._servers = self._list_servers()
@@ -101,6 +106,7 @@ class IdlenessWatcher:
 class _Process(ProcessThreads):
     def __init__(self, pid: int) -> None:
         super().__init__(pid)
+        self.naps_at_work = False
         self._idle_at_ns: int | None = None  # its CPU time when it was last idle
 
     def is_idle(self) -> bool:
@@ -112,7 +118,7 @@ class _Process(ProcessThreads):
                 has_run = used_ns != self._idle_at_ns
                 if has_run or self.is_own:  # the calling thread's time does not count
                     self.find()
-                if self.is_any_working() or (has_run and self.is_own and self.is_any_napping()):
+                if self.is_any_working() or (has_run and self.naps_at_work and self.is_any_napping()):
                     return False
                 if self.read_used_ns() == used_ns:
                     self._idle_at_ns = used_ns

@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Any
 
 from raftmon.driver.analysis.sequences.node_notes import NodeNote
-from raftmon.driver.testing.recorded_messages import Message
+from raftmon.driver.testing.fixtures.recorded_messages import Message
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.monitor.raft.treatment import STEPPING, Fate, RuleEffect
 from raftmon.setup.util.numeric_order import sort_numerically

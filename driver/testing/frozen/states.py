@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from raftmon.driver.analysis.account.record import Role
+from raftmon.driver.testing.fixtures.recorded_messages import Message
 from raftmon.driver.testing.frozen.journal import Journal, Outcome
-from raftmon.driver.testing.recorded_messages import Message
 from raftmon.monitor.raft.message import LEADER_KINDS
 
 _RESPONSES = ("MsgAppResp", "MsgHeartbeatResp", "MsgVoteResp")

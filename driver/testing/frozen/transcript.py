@@ -8,8 +8,9 @@ from typing import Any
 
 from raftmon.driver.analysis.logs.grid import LogGrid, NodeLog
 from raftmon.driver.analysis.sequences.transcript import TranscriptOptions, TranscriptWriter, describe_fate
+from raftmon.driver.testing.fixtures.recorded_messages import Message
 from raftmon.driver.testing.frozen.journal import HeldMessage, Journal, Outcome, Step
-from raftmon.driver.testing.recorded_messages import Message
+from raftmon.driver.testing.stepping.stepped_network import is_idle_heartbeat
 
 _MEMBER_ID = re.compile(r"(?:^|(?<=/members/))[0-9a-f]{12,16}(?=/|$)")
 
@@ -78,12 +79,12 @@ class _JournalWriter(TranscriptWriter):
     def _write_unchosen(self, messages: Iterable[HeldMessage]) -> Iterator[str]:
         """Yield the lines of messages on which the test has not acted. Its idle heartbeats are left out."""
         for held in messages:
-            if not _is_idle(message := self._journal.messages[held.id]):
-                yield from self._write(message, held.outcome)
+            if not is_idle_heartbeat(held.taken):
+                yield from self._write(self._journal.messages[held.id], held.outcome)
 
     def _write(self, message: Message, fate: str) -> Iterator[str]:
         # The entries of the cluster's start differ from run to run, and a new member gets them too.
-        operations = [each for each in message.operations if not 0 < (each["index"] or 0) < self._first_index]
+        operations = [each for each in message.fields["operations"] if not 0 < (each["index"] or 0) < self._first_index]
         fields = {**message.fields, "operations": list(map(self._name_member, operations)), "group": ""}
         yield from self.write_roles(fields)
         yield self.write_message(fields, fate)
@@ -95,7 +96,3 @@ class _JournalWriter(TranscriptWriter):
             return operation
         named = _MEMBER_ID.sub(lambda found: self._member_names.get(found[0], "?"), key)
         return {**operation, "key": named, "member": named, "value": None}
-
-
-def _is_idle(message: Message) -> bool:
-    return message.kind in ("MsgHeartbeat", "MsgHeartbeatResp") and not message.context

@@ -1,1 +1,1 @@
-"""The test scripts that ``raftmon test`` runs: sanity, multi-client, restart, partition, features, raft."""
+"""The test scripts that ``raftmon test`` runs: sanity, multi-client, restart, partition, pairs, features, raft."""

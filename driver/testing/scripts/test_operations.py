@@ -1,6 +1,6 @@
 """What operators switch on or do by hand works as documented: quotas, corruption checks, recovery and the like."""
 
-from raftmon.driver.testing.own_scripts import add_own_tests
+from raftmon.driver.testing.server_features.own_scripts import add_own_tests
 from raftmon.testing import note
 
 

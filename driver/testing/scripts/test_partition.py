@@ -82,6 +82,29 @@ def test_a_leader_with_one_node_too_few_loses_nothing(cluster, clients, side, si
         load.outlast(f"cut(links={links})")
 
 
+def require_three_nodes(cluster):
+    if len(cluster.nodes) < 3:
+        not_applicable("no majority remains without a follower")
+
+
+@title("long cut, many writes")
+@pytest.mark.raftmon_long
+@needs("majorities", "snapshots")
+def test_a_follower_catches_up_after_a_long_cut(cluster, clients):
+    require_three_nodes(cluster)
+    with under_load(cluster, clients) as load:
+        load.outlast_backoff()
+
+
+@title("lost appends, many writes")
+@pytest.mark.cluster(thorough=False)  # the long cut has the traffic of watches and leases
+@needs("majorities", "snapshots")
+def test_a_follower_catches_up_after_a_full_window(cluster, clients):
+    require_three_nodes(cluster)
+    with under_load(cluster, clients) as load:
+        load.overflow_window()
+
+
 @title("heal while clients wait")
 @needs("majorities")
 def test_clients_that_still_wait_at_the_heal_get_true_results(cluster, clients):

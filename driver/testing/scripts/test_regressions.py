@@ -1,6 +1,6 @@
 """The quick scenarios of fixed bugs show each bug on the releases that have it, and guard all others against it."""
 
-from raftmon.driver.testing.own_scripts import add_own_tests
+from raftmon.driver.testing.server_features.own_scripts import add_own_tests
 from raftmon.testing import note
 
 

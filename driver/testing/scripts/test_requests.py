@@ -1,6 +1,6 @@
 """Every request of the server's API is sent in every context, and its outcome is compared with a model."""
 
-from raftmon.driver.testing.own_scripts import add_own_tests
+from raftmon.driver.testing.server_features.own_scripts import add_own_tests
 from raftmon.testing import note
 
 

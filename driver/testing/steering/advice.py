@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.driver.quantities import enumerated
-from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.setup.util.grouping import group_pairs
 from raftmon.setup.util.numeric_order import sort_numerically
 
@@ -51,7 +51,7 @@ def suggest_traits(
         median_s = statistics.median(timeouts_s)
         fits = shortest_s / _TOLERANCE <= median_s <= longest_s * _TOLERANCE
         if not fits or min(timeouts_s) > _MIN_SPREAD * shortest_s:
-            lines.append(f"candidates stood about every {1000 * median_s:.0f} ms: check {describe_timeouts(traits)}")
+            lines.append(f"nodes campaigned about every {1000 * median_s:.0f} ms: check {describe_timeouts(traits)}")
     return lines
 
 
@@ -84,7 +84,7 @@ def describe_missing_election(
 ) -> str:
     """Return what a step awaited in vain from a node. ``requests`` are those of other candidates meanwhile.
 
-    ``led_term`` is the term in which the node led, if it has neither stood nor followed since.
+    ``led_term`` is the term in which the node led, if it has neither campaigned nor followed since.
     """
     if others := sort_numerically({request.source for request in requests}):
         if led_term is not None:
@@ -105,7 +105,7 @@ def _find_sticky_node(arrived: list[Message], sent: dict[str, list[Message]], wa
 
 
 def _find_resigning_leader(arrived: list[Message], sent: dict[str, list[Message]]) -> str | None:
-    """Return a leader that stood for election, although it had learned of no later term."""
+    """Return a leader that campaigned, although it had learned of no later term."""
     for node, own in sent.items():
         roles = (message for message in own if message.kind in (*_LEADS, *_ASKS))
         for leads, asks in itertools.pairwise(roles):

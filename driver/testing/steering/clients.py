@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from raftmon.adapters.base import NoConnection
 from raftmon.adapters.capabilities import ConfirmedWrites, OneNode
-from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
 
 T = TypeVar("T")
 

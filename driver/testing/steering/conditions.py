@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.fixtures.message_log import Message
 
 ASKS = "(MsgVote or MsgPreVote)"
 """The messages of a node that starts an election."""

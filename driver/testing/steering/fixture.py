@@ -16,14 +16,18 @@ from raftmon.driver.run import final_reads
 from raftmon.driver.run.cluster.group_choice import choose_group
 from raftmon.driver.run.faults.disks import NOTHING_LOST, describe_loss
 from raftmon.driver.run.faults.injector import FaultInjector
-from raftmon.driver.testing.blocks import block
-from raftmon.driver.testing.client_host import stays_on_router
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.first_try import first_try
-from raftmon.driver.testing.hosts import resolve_hosts, takes_nodes
-from raftmon.driver.testing.monitor_fixture import TestMonitor
-from raftmon.driver.testing.observed_cluster import ObservedCluster
+from raftmon.driver.testing.bounds.catch_up import bound_catch_up
+from raftmon.driver.testing.fixtures.blocks import block
+from raftmon.driver.testing.fixtures.client_host import stays_on_router
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.fixtures.first_try import first_try
+from raftmon.driver.testing.fixtures.hosts import resolve_hosts, takes_nodes
+from raftmon.driver.testing.fixtures.message_log import Message
+from raftmon.driver.testing.fixtures.monitor_fixture import TestMonitor
+from raftmon.driver.testing.fixtures.observed_cluster import ObservedCluster
+from raftmon.driver.testing.fixtures.steerable import FOLLOW_STREAMS
 from raftmon.driver.testing.outcomes import BadVerdict, Ending, NotSetUp, RuleBroken, not_applicable
+from raftmon.driver.testing.progress.watch import ProgressWatch
 from raftmon.driver.testing.steering.advice import describe_missing_election
 from raftmon.driver.testing.steering.clients import NodeClient, is_connection_failure
 from raftmon.driver.testing.steering.conditions import (
@@ -37,10 +41,8 @@ from raftmon.driver.testing.steering.conditions import (
     votes,
 )
 from raftmon.driver.testing.steering.healing import Recovery
-from raftmon.driver.testing.steering.messages import Message
-from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, SteeredNetwork
+from raftmon.driver.testing.steering.network import SteeredNetwork
 from raftmon.driver.testing.steering.pending import Pending, Proposal
-from raftmon.driver.testing.steering.progress.watch import ProgressWatch
 from raftmon.driver.testing.steering.rule_names import names_rules
 from raftmon.monitor.raft.codecs.by_names.nesting import IDS_PER_TERM
 from raftmon.setup.disks.pages import CutShare
@@ -59,11 +61,14 @@ _SILENT_TIMEOUTS = 1.5
 
 @stays_on_router(but=("client", "begin", "begin_write", "propose", "write", "read"))
 class TestRaft(SteeredNetwork):
-    """The fixture ``raft``. A test begins after ``settle``, and a step that fails raises NotSetUp.
+    """The fixture ``raft``: steers the messages of one Raft group, while the nodes' timers run.
 
-    ``nodes`` has the leader first. ``term`` is the leader's term, and ``index`` the last entry of all logs.
-    ``needs_greeting`` is whether a node may send nothing on a new connection until its peer has responded.
-    ``keys`` are the results of ``new_key``. ``has_only_killed`` is whether a ``crash`` lacked disks for a power cut.
+    A test begins with equal logs. ``nodes`` then has the leader first, ``term`` is the leader's term, and ``index`` is
+    the last entry of all logs. ``cluster``, ``monitor`` and ``members`` are the other fixtures.
+
+    A *condition* is a filter, such as ``n1->n2 MsgVote term > 3``. It finds a message whether that arrived or not.
+    ``expect`` and ``sent`` search only the current *step*, which begins with each ``only``, ``allow_all``, ``release``
+    and ``elect``. A wait that does not succeed in time raises NotSetUp.
     """
 
     __test__ = False
@@ -74,10 +79,10 @@ class TestRaft(SteeredNetwork):
         self.nodes = list(cluster.nodes)
         self.term = 0
         self.index = 0
-        self.keys: list[str] = []
+        self.keys: list[str] = []  # the results of new_key
         self._numbers = itertools.count(1)
         self._keys_are_decoded = False
-        self.needs_greeting = False
+        self.needs_greeting = False  # whether a node may send nothing on a new connection until its peer has responded
         self._clients: list[NodeClient] = []
         self._chosen_leader = ""
         self._deposed_early: set[str] = set()
@@ -85,7 +90,7 @@ class TestRaft(SteeredNetwork):
         self._gone: set[str] = set()
         self._listeners_at_crash: dict[str, int] = {}
         self._power_cuts: list[NodeLostPower] = []
-        self.has_only_killed = False
+        self.has_only_killed = False  # whether a crash lacked disks for a power cut
 
     @property
     def leader(self) -> str:
@@ -106,6 +111,9 @@ class TestRaft(SteeredNetwork):
         if len(groups) > 1:
             not_applicable(f"the keys are spread over {len(groups)} Raft groups, and the test needs them in one")
         return choose_group(min(groups, default=None))
+
+    def __repr__(self) -> str:
+        return "raft"  # pytest prints it in each step of a failed assertion
 
     def prepare(self) -> None:
         """Bring the cluster into the state in which a test begins."""
@@ -182,7 +190,8 @@ class TestRaft(SteeredNetwork):
             return "fewer than two members remain"
 
         watch = ProgressWatch(inner, self._log, nodes, leaving=self.may_exit)
-        reign = Recovery(self, watch, self._require_alive).await_end()
+        with bound_catch_up(self.cluster, set(nodes) - self.may_exit):
+            reign = Recovery(self, watch, self._require_alive).await_end()
         self.nodes = [reign.leader, *(node for node in nodes if node != reign.leader and node not in self.may_exit)]
         self.term = reign.term
         self.index = reign.last_index
@@ -294,7 +303,7 @@ class TestRaft(SteeredNetwork):
         self._give_up(describe_missing_election(node, requests, self.traits, led_term))
 
     def _find_last_as_leader(self, node: str) -> Message | None:
-        """Return a node's last message as the leader, unless it has stood, followed or restarted since."""
+        """Return a node's last message as the leader, unless it has campaigned, followed or restarted since."""
         started_ns = self.cluster.inner.restarted().get(node, 0)
         own = self.peek(f"source {node} ({LEADS} or {ASKS} or MsgAppResp)", after=started_ns)
         return own[-1] if own and own[-1].kind in ("MsgApp", "MsgHeartbeat") else None
@@ -414,7 +423,7 @@ class TestRaft(SteeredNetwork):
     def client(self, node: str, timeout_s: float | None = None) -> NodeClient:
         """Return a new client that asks only this node.
 
-        If it still asks another node, the test cannot report its rule as ``kept``.
+        If it still asks another node, the test cannot report its property as ``kept``.
         """
         self._clients.append(NodeClient(self.cluster, node, timeout_s))
         return self._clients[-1]
@@ -543,7 +552,7 @@ class TestRaft(SteeredNetwork):
         self.need_connected(client.node, error)
 
     def kept(self, text: str, *evidence: Message | None) -> None:
-        """Report that the rule was kept, with the messages that prove that the rule was exercised.
+        """Report that the property was kept, with the messages that prove that it was exercised.
 
         The test is not applicable if a request meant for a non-leader was served by a different node.
         """
@@ -630,7 +639,10 @@ class TestRaft(SteeredNetwork):
 
     @takes_nodes("raft", "node")
     def crash(self, node: str) -> str:
-        """Kill a node and start it again, without its unsynced data if ``cuts_power``. Return the name of the fault."""
+        """Kill a node and start it again, and return the name of the fault.
+
+        If the cluster has ``disks``, and the system promises to survive a power cut, the node loses its unsynced data.
+        """
         inner = self.cluster.inner
         if reason := why_not_survived(inner.adapter, CRASH):
             not_applicable(reason)

@@ -6,11 +6,11 @@ import time
 from collections.abc import Callable
 
 from raftmon.driver.run.final_check import FinalChecker
+from raftmon.driver.testing.progress.period import FailedWrite
+from raftmon.driver.testing.progress.replication import Reign, find_reign
+from raftmon.driver.testing.progress.watch import NoProgress, ProgressWatch
 from raftmon.driver.testing.steering.clients import is_connection_failure
 from raftmon.driver.testing.steering.network import SteeredNetwork
-from raftmon.driver.testing.steering.progress.period import FailedWrite
-from raftmon.driver.testing.steering.progress.replication import Reign, find_reign
-from raftmon.driver.testing.steering.progress.watch import NoProgress, ProgressWatch
 from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.waiting import until
 

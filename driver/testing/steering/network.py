@@ -13,18 +13,18 @@ from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.cluster.lives import Death
 from raftmon.driver.run.cluster.options import spoken_codec
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.monitor_fixture import TestMonitor
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.fixtures.message_log import Message, MessageLog
+from raftmon.driver.testing.fixtures.monitor_fixture import TestMonitor
+from raftmon.driver.testing.fixtures.steerable import why_not_steerable
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
+from raftmon.driver.testing.progress.premises import is_cluster_intact
 from raftmon.driver.testing.steering.advice import suggest_traits
-from raftmon.driver.testing.steering.messages import Message, MessageLog
-from raftmon.driver.testing.steering.progress.premises import is_cluster_intact
 from raftmon.driver.testing.steering.rule_names import RuleNames, names_rules
 from raftmon.monitor.control.client import read_counters
 from raftmon.monitor.fidelity import describe_starvation
 from raftmon.monitor.message_rules.calls import NO_COPIES
 from raftmon.monitor.message_rules.reach import reach_of
-from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.filters.parser import ANY_MESSAGE
 from raftmon.monitor.raft.inferences import MessageType
@@ -36,25 +36,11 @@ Where = Callable[[Message], object]
 ANY = ANY_MESSAGE
 """Matches every message, whatever kinds a codec defines. ``all`` would match packets."""
 
-FOLLOW_STREAMS = "steering: term < 0 drop optional"
-"""A rule that matches nothing. With it, the monitor follows every stream from its first byte."""
-
 _POLL_S = 0.03
 _MIN_PATIENCE_S = 15.0
 _PATIENCE_TIMEOUTS = 12
 _SHOWN_MESSAGES = 3
 _ALL_HELD = 10_000
-
-
-def why_not_steerable(codec: Codec | None) -> str | None:
-    """Return why the messages of a codec cannot be steered, or None if they can."""
-    if codec is None:
-        return "no codec reads this system's messages (--codec FILE.py)"
-    if codec.variant is not None and not codec.variant.is_raft:
-        return f"{codec.name} is not Raft"
-    if not codec.takes_rules or "drop" in codec.refuses:
-        return f"single messages of {codec.name} cannot be dropped"
-    return None
 
 
 class SteeredNetwork:
@@ -175,8 +161,7 @@ class SteeredNetwork:
     ) -> Message | None:
         """Return the first such message of the current step, or None if none was sent by ``within_s`` from now.
 
-        A step begins with each ``only``, ``allow_all``, ``release`` and ``elect``. With ``after``, the search begins
-        at that message or time instead. ``after=0`` searches the whole recording.
+        With ``after``, the search begins at that message or time instead. ``after=0`` searches the whole recording.
         """
         start = self.step_ns if after is None else after
         matching = self.within(lambda: self.peek(condition, where, after=start), within_s)
@@ -242,14 +227,14 @@ class SteeredNetwork:
         self.need(not unread, f"these messages have a term, and were not read: {', '.join(unread)}")
 
     def kept(self, text: str, *evidence: Message | None) -> None:
-        """Report that the rule was kept, with the messages that show that the node faced the decision."""
+        """Report that the property was kept, with the messages that show that the node faced the decision."""
         self._check_steering()
         undeliverable = read_counters(self.monitor).messages.undeliverable
         self.need(not undeliverable, f"{undeliverable} held or copied messages could not be delivered")
         note(_with_evidence(text, evidence))
 
     def broken(self, text: str, *evidence: Message | None) -> NoReturn:
-        """End the test because the rule was broken. Raises NotSetUp instead if messages bypassed the test's rules."""
+        """End the test because the property was broken. Raises NotSetUp instead if messages bypassed its rules."""
         self._check_steering()
         doubts = self._log.list_doubts()
         self.need(not doubts, f"the messages may be misread ({'; '.join(doubts)}). They suggest: {text}")

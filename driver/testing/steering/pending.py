@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable
 from typing import Any, NoReturn
 
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import NotSetUp
-from raftmon.driver.testing.steering.messages import Message
 from raftmon.setup.util.waiting import MISTAKES
 
 
@@ -26,6 +26,11 @@ class Pending:
         self.ended_ns = 0
         self._ended = threading.Event()
         threading.Thread(target=self._run, args=(call,), daemon=True).start()
+
+    def __repr__(self) -> str:
+        if not self._ended.is_set():
+            return "<call that waits>"
+        return "<call that returned>" if self.error is None else f"<call that raised {type(self.error).__name__}>"
 
     def succeeded(self, within_s: float = 0.0) -> bool:
         """Whether the call has returned, or returns within the time. A mistake such as a NameError is raised."""

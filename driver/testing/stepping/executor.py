@@ -53,7 +53,7 @@ class ScheduleResult:
 
     ``asked`` are the clients' operations, ``changes`` those on members, and ``ends`` the last reads. ``states`` are
     those that the messages showed. ``wrong`` describes an impossible result of clients or stores, or, if ``on_wire``,
-    the broken rule of Raft. ``missed`` counts the steps that were impossible, for example because their message never
+    the broken property. ``missed`` counts the steps that were impossible, for example because their message never
     came. ``overtaken`` is whether a message was delivered after a newer one of its channel, and ``copied`` whether one
     was delivered twice.
     """
@@ -67,7 +67,7 @@ class ScheduleResult:
     wrong: str | None = None
     on_wire: bool = False
     anomaly: str = ""
-    """The name of the broken rule, or STALE_READ. Empty for other failures."""
+    """The name of the broken property, or STALE_READ. Empty for other failures."""
     missed: int = 0
     overtaken: bool = False
     copied: bool = False
@@ -86,7 +86,7 @@ class ScheduleResult:
         return " and ".join(anomalies)
 
     def record_violation(self, violation: RuleViolation) -> None:
-        """Make a broken rule of Raft the schedule's failure."""
+        """Make a broken property of Raft the schedule's failure."""
         self.wrong = str(violation)
         self.on_wire = True
         self.anomaly = violation.rule
@@ -354,7 +354,7 @@ class ScheduleExecutor:
 
 
 def check_wire(played: ScheduleResult, broken: Callable[[], list[RuleViolation]]) -> ScheduleResult:
-    """Return the schedule. If it has no violation yet, add the first rule of Raft that its messages broke."""
+    """Return the schedule. If it has no violation yet, add the first property of Raft that its messages broke."""
     if played.wrong is None:
         violations = [violation for violation in broken() if violation.time_ns >= played.began_ns]
         if violations:

@@ -38,7 +38,7 @@ class SteppedNetwork(ControlledNetwork):
     """The process id of the clients, which are stopped with the nodes."""
     records_fates = True
     needs_no_time = False
-    """Whether the nodes are Go programs that finish all their work while their clocks stand."""
+    """Whether the nodes are Go programs that finish all their work while their clocks stand still."""
     outlives_sender = False
     """Whether a message can still be delivered after its sender has crashed."""
     _early = 0
@@ -86,6 +86,10 @@ class SteppedNetwork(ControlledNetwork):
         """Whether an in-flight message can still be delivered. False if its connection has broken."""
         return message.message not in self._lost
 
+    def can_pass(self, source: str, target: str, alive: Collection[str]) -> bool:
+        """Whether a message on this link can still be delivered while only the nodes ``alive`` run."""
+        return target in alive and (source in alive or self.outlives_sender)
+
     def close(self) -> None:
         """Deliver the messages in flight, and let all others pass again."""
         with contextlib.suppress(RaftmonError):  # the monitor has died
@@ -130,7 +134,9 @@ class SteppedSystem(SteppedNetwork):
         """Crash a node. Messages in flight from and to it are lost with its connections."""
         self._crash(node)
         self.new()  # collects the last messages
-        self.lose([number for number, message in self._waiting.items() if node in (message.source, message.target)])
+        others = set(self.nodes) - {node}
+        waiting = self._waiting.values()
+        self.lose([each.message for each in waiting if not self.can_pass(each.source, each.target, others)])
 
     def ask(self, f: str, node: str, key: str, value: int | None) -> PendingOperation:
         return self._clients.ask(f, node, key, value)

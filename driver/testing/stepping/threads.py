@@ -8,8 +8,8 @@ import threading
 import time
 
 _WORKING = b"RD"  # runs or wants to, or waits for a disk
-# gRPC naps for some milliseconds while it sets a channel up, and then sends the request. These are the relative
-# clock_nanosleep and the nanosleep of x86-64. Python's ``time.sleep`` has an absolute time, and does not match.
+# gRPC naps for some milliseconds while it sets a channel up, and so does a Go program between a panic and its exit.
+# These are the relative clock_nanosleep and the nanosleep of x86-64. Python's ``time.sleep`` has an absolute time.
 _NAPS = (b"230 0x0 0x0 ", b"35 ", b"running")
 _PROCESS_CLOCK = 2  # the kernel's encoding, as in clock_getcpuclockid(3)
 _THREAD_CLOCK = 6
@@ -23,12 +23,14 @@ class ProcessThreads:
         self.pid = pid
         self.is_own = pid == os.getpid()
         self._stat_files: dict[str, int] = {}  # by thread
+        self._by_age: list[str] = []
 
     def find(self) -> None:
         """Find the threads again. A process that has ended has none."""
-        threads: set[str] = set()
+        self._by_age = []
         with contextlib.suppress(*_ENDED):
-            threads = set(os.listdir(f"/proc/{self.pid}/task")) - {str(threading.get_native_id())}
+            self._by_age = os.listdir(f"/proc/{self.pid}/task")
+        threads = set(self._by_age) - {str(threading.get_native_id())}
 
         for gone in self._stat_files.keys() - threads:
             os.close(self._stat_files.pop(gone))
@@ -52,9 +54,10 @@ class ProcessThreads:
         return False
 
     def is_any_napping(self) -> bool:
-        """Whether a thread is in a short sleep of native code. Only for this process. Raises OSError if one ends."""
-        for thread in self._stat_files:
-            with open(f"/proc/self/task/{thread}/syscall", "rb", buffering=0) as call:
+        """Whether a thread of this process or of a Go program is in a short sleep. Raises OSError if one ends."""
+        go_monitor = () if self.is_own else self._by_age[1:2]  # the runtime's sysmon naps without any work
+        for thread in self._stat_files.keys() - go_monitor:
+            with open(f"/proc/{self.pid}/task/{thread}/syscall", "rb", buffering=0) as call:
                 if call.read(32).startswith(_NAPS):
                     return True
         return False

@@ -18,7 +18,7 @@ from raftmon.monitor.raft.group_finder import GroupFinder
 from raftmon.monitor.raft.inferences import Inferences
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.monitor.raft.variant import Variant
-from raftmon.setup.plugins.names import by_name, declared
+from raftmon.setup.plugins.names import FOLDERS, by_name, declared
 from raftmon.setup.plugins.user_code import short_place
 
 MIN_SNIFFED = 8
@@ -52,7 +52,7 @@ class TapCounters:
       message, so no check considers them
     - ``names_shards``: whether a codec has named a group, in a protocol whose groups divide the clients' keys
     - ``why``: the first error of a codec's own code, and its source location
-    - ``inferences``: what a codec inferred, and the rules that are skipped because it was unsure
+    - ``inferences``: what a codec inferred, and the properties that are skipped because it was unsure
     - ``on_frame``: if set, a tap calls it after each frame, with the number of bytes of the segment that follow
     """
 
@@ -143,21 +143,19 @@ class UnitRewriter:
 class Codec:
     """The entry that registers a codec, and describes its protocol.
 
-    ``name`` is stored in ``Channel.system`` and in the column ``system`` of the message database. ``summary`` is one
-    line.
+    These fields say how to read the protocol:
 
-    ``begins(start, from_start)`` returns whether some bytes belong to this protocol, or None if it needs more bytes (at
-    most ``MAX_SNIFFED``). If ``from_start`` is true, it gets at least the first 8 bytes of one direction. Otherwise it
-    gets a segment from the middle of the connection. Either direction may come first, and the connection may use any
-    protocol, so return None until enough bytes match. If no codec recognizes a connection in this way,
-    ``joins(segment)`` is called. It returns whether the protocol appears anywhere in a segment from the middle.
-
-    ``taps(output)`` is called once per capture, and returns a function that creates the taps of each connection. Keep
-    any state that the connections share in that function.
-
-    ``systems`` are glob patterns that match the ``name`` of adapters whose nodes use the protocol. ``editable`` means
-    that message rules and triggers can read and edit the messages in place, as in etcd's peer protocol. If it is false,
-    ``why_not`` may give the reason, as the second half of a sentence.
+    - ``name``: the ``system`` of its messages
+    - ``summary``: a description in one line
+    - ``begins(start, from_start)``: whether some bytes belong to this protocol, or None if it needs more bytes (at most
+      4 KiB). If ``from_start`` is true, it gets at least the first 8 bytes of one direction. Otherwise it gets a
+      segment from the middle of the connection. Either direction may come first, and the connection may use any
+      protocol, so return None until enough bytes match
+    - ``joins(segment)``: whether the protocol appears anywhere in a segment from the middle. It is called if no codec's
+      ``begins`` recognizes a connection
+    - ``taps(output)``: is called once per capture, and returns a function that creates the taps of each connection.
+      Keep any state that the connections share in that function
+    - ``systems``: glob patterns that match the ``name`` of adapters whose nodes use the protocol
 
     These fields describe what the protocol guarantees:
 
@@ -172,17 +170,14 @@ class Codec:
     - ``deviations``: sentences that describe where the protocol departs from published Raft. These departures are not
       reported as violations
     - ``without_pre_vote``: one more such sentence, for recordings that have no pre-vote
-    - ``variant``: how the protocol implements Raft, so that more per-node rules are checked
+    - ``variant``: how the protocol implements Raft, so that more per-node properties are checked
       (docs/reference/raft.md, "Conformance of a node")
 
-    For ``editable`` codecs, ``editor`` names the function that returns the ``MessageRules``. ``heads`` names the class
-    that finds the leader from message headers (``HeadScan``). Both are ``module:name``, so that modules are only loaded
-    when needed.
+    These fields let rules act on single messages:
 
-    ``unit(data)`` is optional, and lets rules act on single messages by splicing. It returns the size of the first unit
-    of a stream (a message with its framing), or None if it needs more bytes, and raises Malformed. It must be possible
-    to remove or repeat a unit without an effect on the others, unless these fields restrict it:
-
+    - ``unit(data)``: returns the size of the first unit of a stream (a message with its framing), or None if it needs
+      more bytes, and raises Malformed. It must be possible to remove or repeat a unit without an effect on the others,
+      unless the following fields restrict that
     - ``unit_begins(segment)``: whether a segment from the middle begins with a unit (default: ``begins``)
     - ``kinds_begun(start)``: the kinds that the messages of a unit can have, given up to 256 of its first bytes, or
       None if it cannot tell. If no rule matches these kinds, a large unit passes as it comes
@@ -197,17 +192,21 @@ class Codec:
       log_term, commit and reject. ``like`` is the stream's last unit. Raises Malformed if it cannot forge the unit
     - ``forged_after(kind, unit)``: whether ``forge`` can create this kind after this unit (default: always)
     - ``rewriter``: writes fields of a unit. Without it, ``rewrite`` is refused
+    - ``calls()``: takes the place of ``unit`` if callers wait for responses, as in ``GRPC_ROW`` and ``HTTP_ROW``. It is
+      called once per monitor, and returns the function that chooses the ``CallEditor`` of each connection
+    - ``why_not``: the reason why rules cannot edit the messages, as the second half of a sentence
 
-    ``calls()`` takes the place of ``unit`` if callers wait for responses, as in ``GRPC_ROW`` and ``HTTP_ROW``. It is
-    called once per monitor, and returns the function that chooses the ``CallEditor`` of each connection.
+    These fields are for built-in codecs:
 
-    ``settings`` is the text from which other processes create the codec ``raft``. It is empty for all other codecs.
-
-    ``signature`` is a regular expression for a protocol that begins like HTTP or JSON. If the first bytes of a
-    connection contain it, the codec ``raft`` leaves that connection to this built-in codec.
-
-    ``group`` is for protocols whose messages need not name their Raft group. With ``auto``, raftmon infers whether the
-    ports are those of several groups. The other values are those of the key ``group`` in a system's file.
+    - ``editable``: whether message rules and triggers can read and edit the messages in place, as in etcd's protocol
+    - ``editor``, ``heads``: for ``editable`` codecs, the function that returns the ``MessageRules``, and the class that
+      finds the leader from message headers (``HeadScan``). Both are ``module:name``, so that modules are only loaded
+      when needed
+    - ``settings``: the text from which other processes create the codec ``raft``; empty for all other codecs
+    - ``signature``: a regular expression for a protocol that begins like HTTP or JSON. If the first bytes of a
+      connection contain it, the codec ``raft`` leaves that connection to this codec
+    - ``group``: for protocols whose messages need not name their Raft group. With ``auto``, raftmon infers whether the
+      ports are those of several groups. The other values are those of the key ``group`` in a system's file
     """
 
     name: str
@@ -258,8 +257,15 @@ class Codec:
 
 
 def load_built_in() -> tuple[Codec, ...]:
-    """Return the codecs that the folders of ``adapters`` declare."""
+    """Return the codecs that the folders of ``adapters`` declare, in the order in which ``guess`` tries them."""
     return tuple(by_name(place) for places in declared("CODECS") for place in places)
+
+
+def load_for_system(system: str) -> tuple[Codec, ...]:
+    """Return the codecs of a built-in system's own folder, and import no other. Empty if none reads its nodes."""
+    folders = [folder for folder in FOLDERS if system.startswith(folder)]
+    codecs: list[Codec] = [by_name(place) for places in declared("CODECS", folders) for place in places]
+    return tuple(codecs) if any(codec.speaks(system) for codec in codecs) else ()
 
 
 def is_tls(start: bytes) -> bool:

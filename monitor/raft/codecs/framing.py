@@ -46,7 +46,7 @@ class FramedTap:
       they are not a message (the content of a snapshot). Raises Malformed if the message is not understood: it is then
       counted, and decoding continues with the next message.
 
-    ``max_message`` is the maximum size of a message. ``peer`` is the tap of the other direction.
+    ``max_message`` is the maximum size of a message, by default 64 MiB. ``peer`` is the tap of the other direction.
     """
 
     max_message = 64 << 20

@@ -15,7 +15,7 @@ cpdef bint own_term(RaftMessage message) except -1
 
 cdef class ConformanceChecker(InvariantChecker):
     cdef public dict variants, deviations, unproven, _pre_candidacies, _coverage_doubts
-    cdef public bint complete, is_foreign
+    cdef public bint complete, is_foreign, _has_replays
     cdef public object missing, tampering
     cdef public Stakes stakes
 
@@ -39,4 +39,5 @@ cdef class ConformanceChecker(InvariantChecker):
     cdef _check_term_remembered(self, Group group, Variant variant, RaftMessage message, source)
     cdef _check_append_response(self, Group group, Variant variant, RaftMessage message, source, target)
     cdef _check_ack_was_sent(self, Group group, RaftMessage message, source, target)
+    cdef _check_ack_was_delivered(self, Group group, Variant variant, RaftMessage message, source, target)
     cdef _check_previous_entry(self, Group group, RaftMessage message, source)

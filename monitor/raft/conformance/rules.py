@@ -1,4 +1,4 @@
-"""Each rule that a single node must keep, as one record. Sections are those of Ongaro's thesis (2014)."""
+"""Each property that a single node must keep, as one record. Sections are those of Ongaro's thesis (2014)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from raftmon.monitor.raft.variant import Variant
 __all__ = ["ALL_RULES", "RULES", "SENT_ALL", "UNSEEN", "WHOLE_RECORD", "Part", "Rule", "Variant"]
 
 SENT_ALL = "sent_all"
-"""The rule that is asked of a complete record (``raftmon.monitor.raft.database.unsent``)."""
+"""The property that is asked of a complete record (``raftmon.monitor.raft.database.unsent``)."""
 
 
 NODE_RULES = (
@@ -174,15 +174,18 @@ NODE_RULES = (
     ),
     Rule(
         name="ack_true",
-        statement="a follower acknowledges no more than its leader sent it (3.5)",
-        unseen="systems whose answers carry the end of the log or no term",
+        statement="a follower acknowledges only entries that were delivered to it (3.5)",
+        unseen=(
+            "systems whose answers carry the end of the log or no term; appends that were held, or lost with their "
+            "packets; entries from before a node's first acknowledgement"
+        ),
         applies=lambda variant, _channel: variant.acks_match,
         occasion=None,
         needs_whole_record=True,
-        needs_same_disk=False,
-        relies_on_parts=(Part.ACKS,),
+        needs_same_disk=True,
+        relies_on_parts=(Part.ACKS, Part.ENTRIES),
         relies_on_content=APPENDS,
-        relies_on_loss=(),
+        relies_on_loss=("MsgApp",),
     ),
     Rule(
         name="ack_kept",
@@ -311,13 +314,13 @@ NODE_RULES = (
         relies_on_loss=(),
     ),
 )
-"""The rules on single nodes, which ``ConformanceChecker`` checks."""
+"""The properties of single nodes, which ``ConformanceChecker`` checks."""
 
 ALL_RULES = {rule.name: rule for rule in (*CLUSTER_INVARIANTS, *NODE_RULES)}
 """The records of both kinds, by name."""
 
 RULES: dict[str, str] = {rule.name: rule.statement for rule in NODE_RULES}
-"""Each rule on single nodes, with its section."""
+"""Each property of single nodes, with its section."""
 UNSEEN: dict[str, str] = {rule.name: rule.unseen for rule in NODE_RULES}
 """What each of them cannot detect."""
 WHOLE_RECORD = tuple(rule.name for rule in NODE_RULES if rule.needs_whole_record)

@@ -1,4 +1,4 @@
-"""Knows which rules a correct node may seem to break after it got a message that the recording does not show.
+"""Knows which properties a correct node may seem to break after it got a message that the recording does not show.
 
 The recording has what nodes sent. It lacks forged messages and the new content of rewritten ones, and it shows a
 message as dropped although ``raftmon ctl deliver`` delivered it later.
@@ -29,7 +29,7 @@ class Intervention(NamedTuple):
     kind: str
 
     def explains(self, rule: str) -> bool:
-        """Whether a correct node may seem to break this rule afterwards."""
+        """Whether a correct node may seem to break this property afterwards."""
         record = ALL_RULES[rule]
         if self.how == REDELIVERED:
             return self.kind in record.relies_on_loss
@@ -42,13 +42,13 @@ class Intervention(NamedTuple):
 class Tampering:
     """The interventions in one recording.
 
-    ``logged`` returns those in the run's event log, and is called only before a violation is reported. ``excused``
-    maps each rule whose violation was not reported to the reason.
+    ``logged`` returns those in the run's event log, and is called only before a violation is reported. ``exempted``
+    maps each property whose violation was not reported to the reason.
     """
 
     logged: Callable[[], Iterable[Intervention]] = list
     rewrites: dict[str, Intervention] = field(default_factory=dict)
-    excused: dict[str, str] = field(default_factory=dict)
+    exempted: dict[str, str] = field(default_factory=dict)
 
     def add_rewrites(self, treatment: Treatment, time_ns: int) -> None:
         """Record the steps of a packet's treatment that gave its receiver other bytes than were sent."""
@@ -56,13 +56,13 @@ class Tampering:
             if step.effect in _CHANGE_CONTENT:
                 self.rewrites.setdefault(step.kind, Intervention(time_ns, REWRITTEN, step.kind))
 
-    def excuses(self, rule: str, time_ns: int) -> bool:
-        """Whether an intervention before ``time_ns`` explains a violation of this rule."""
-        if rule in self.excused:
+    def exempts(self, rule: str, time_ns: int) -> bool:
+        """Whether an intervention before ``time_ns`` explains a violation of this property."""
+        if rule in self.exempted:
             return True
 
         for intervention in (*self.rewrites.values(), *self.logged()):
             if intervention.time_ns <= time_ns and intervention.explains(rule):
-                self.excused[rule] = f"a {intervention.kind or 'packet'} was {intervention.how}"
+                self.exempted[rule] = f"a {intervention.kind or 'packet'} was {intervention.how}"
                 return True
         return False

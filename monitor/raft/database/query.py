@@ -8,6 +8,7 @@ import sys
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from operator import itemgetter
 from typing import Any, NamedTuple
 
@@ -31,6 +32,7 @@ _FORGED_AS_MESSAGES = "(SELECT {} FROM forged) m, (SELECT {}) c".format(
     ", ".join(f"{field.forged} AS {field.stored_name}" for field in RECORDED_FIELDS if field.definition),
     ", ".join(f"{field.forged} AS {field.sql.removeprefix('c.')}" for field in RECORDED_FIELDS if not field.definition),
 )
+_parse_message_filter = lru_cache(maxsize=256)(parse_where)  # a test that waits for a message repeats its filter
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +74,7 @@ class Filter:
                 parameters[name] = value
 
         if self.where is not None:
-            condition = parse_where(self.where)
+            condition = _parse_message_filter(self.where)
             parts.append(f"({condition.sql})")
             parameters.update(condition.parameters)
         return SqlCondition(" AND ".join(parts), parameters)

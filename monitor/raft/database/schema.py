@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from raftmon.monitor.raft.fields import RECORDED_FIELDS
 
+KEPT_VALUE = 256
+"""The number of bytes that are stored of each value."""
 RUN_ALIGNMENT = 64
 """A run of several entries begins at a multiple of this number, and ends before the next. An entry thus knows the two
 numbers at which its runs can begin, and an index finds them."""

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 
 from raftmon.monitor.raft.database.reading import open_store
-from raftmon.monitor.raft.database.schema import ENTRY_COLUMNS, INDEXES, LIVE_INDEXES, RUN_ALIGNMENT, TABLES
+from raftmon.monitor.raft.database.schema import ENTRY_COLUMNS, INDEXES, KEPT_VALUE, LIVE_INDEXES, RUN_ALIGNMENT, TABLES
 from raftmon.monitor.raft.directory import MEMBER_ID, find_member_ids
 from raftmon.monitor.raft.fields import RECORDED_FIELDS, SCHEMA_VERSION
 from raftmon.monitor.raft.message import merge_effect, text_of
@@ -37,7 +37,6 @@ __all__ = ["MessageStore", "open_store", "text_of"]
 
 _TRANSACTION = 50_000  # messages per transaction if there are no readers
 
-KEPT_VALUE = 256
 _LARGEST = (1 << 63) - 1  # SQLite's limit. A larger number, as in a forged message, is stored as this one
 MAX_REMEMBERED = 40_000  # entries. One that is sent again after so many others is stored again
 _SEQUENCE_BITS = 32

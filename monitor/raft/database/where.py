@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from raftmon.monitor.raft.database.schema import TABLES
+from raftmon.monitor.raft.database.schema import KEPT_VALUE, TABLES
 from raftmon.monitor.raft.directory import MEMBER_ID
 from raftmon.monitor.raft.fields import MESSAGE_FIELDS, FilterField, expand_values
 from raftmon.monitor.raft.filters.parser import ROLES, FieldComparison, FilterParser, Hosts, decode_values
@@ -24,6 +24,9 @@ _LEADER = (
     "ORDER BY rowid DESC LIMIT 1)"
 )
 """The newest leader at the time of a message, NULL before the first."""
+_ANY_ENTRY = "EXISTS (SELECT 1 FROM entries e WHERE e.message = m.id AND {})".format
+_IS_CUT = "e.value_size > COALESCE(LENGTH(e.value), 0)"
+_LACKS_ENTRIES = "m.entries > (SELECT COUNT(*) FROM entries e WHERE e.message = m.id AND e.part = 0)"
 _LONGEST_CHAIN = 50  # of AND or OR: to SQLite each is a level of a tree, which may have 1,000
 
 NameCheck = Callable[[str, str], None]
@@ -38,6 +41,16 @@ class SqlCondition:
     parameters: dict[str, Any]
 
 
+@dataclass(frozen=True, slots=True)
+class OpenCondition(SqlCondition):
+    """A condition that is NULL for a message if the stored parts of its entries do not decide it.
+
+    Each of the ``comparisons`` has a parameter of its name, which is None. Set to its result, it closes the gap.
+    """
+
+    comparisons: dict[str, FieldComparison]
+
+
 def parse_where(
     text: str, columns: Mapping[str, tuple[str, str]] | None = None, *, check_name: NameCheck | None = None
 ) -> SqlCondition:
@@ -45,6 +58,8 @@ def parse_where(
 
     ``columns`` are the fields of another table ``r``: name -> (SQL, ``text``, ``number`` or ``flag``). Its texts match
     in any letter case. ``check_name`` is called for each node and each other whole name in the filter.
+
+    The condition compares what is stored of entries. A user's filter needs ``parse_open_condition`` too.
     """
     fields = MESSAGE_FIELDS
     if columns is not None:
@@ -58,6 +73,21 @@ def parse_where(
 
 
 @lru_cache(maxsize=256)  # a test that waits for a message repeats its filter
+def parse_open_condition(text: str, lacks_copies: bool) -> OpenCondition | None:
+    """Translate a filter as ``parse_where`` does, or return None if that is right for every message.
+
+    A database before format 5 ``lacks_copies`` of entries that were sent often.
+    """
+    parse_where(text)  # raises InputError
+    translator = _OpenTranslator(text, lacks_copies=lacks_copies)
+    condition = translator.translate()
+    if not translator.comparisons:
+        return None
+    _check_sqlite_limits(condition.sql, tuple(condition.parameters), None)
+    return OpenCondition(condition.sql, condition.parameters, translator.comparisons)
+
+
+@lru_cache(maxsize=256)  # as above
 def _check_sqlite_limits(sql: str, parameters: tuple[str, ...], columns: tuple[str, ...] | None) -> None:
     """Raise InputError if SQLite cannot compile the condition. Its limits depend on its version and build."""
     with closing(sqlite3.connect(":memory:")) as empty:
@@ -142,7 +172,7 @@ class _SqlTranslator(FilterParser[str]):
         if comparison.operator.startswith("!"):
             sql = f"(NOT {sql})"  # false for NULL, unlike _negate: an entry without a key has no other key
         if self.fields[comparison.field].of_entries:
-            return f"(m.entries > 0 AND EXISTS (SELECT 1 FROM entries e WHERE e.message = m.id AND {sql}))"
+            return f"(m.entries > 0 AND {_ANY_ENTRY(sql)})"
         return sql
 
     def _compare(self, comparison: FieldComparison, operator: str) -> str:
@@ -186,3 +216,54 @@ class _SqlTranslator(FilterParser[str]):
             self._parameters[name] = value
             placeholders.append(f":{name}")
         return ", ".join(placeholders)
+
+
+class _OpenTranslator(_SqlTranslator):
+    """Leaves NULL to mean "undecided", so that SQL's own logic of three values combines the comparisons."""
+
+    _negate = "(NOT {})".format
+
+    def __init__(self, text: str, *, lacks_copies: bool) -> None:
+        super().__init__(text, MESSAGE_FIELDS, None)
+        self._lacks_copies = lacks_copies
+        self.comparisons: dict[str, FieldComparison] = {}
+
+    def _build_link(self, sources: Hosts, targets: Hosts, *, both_ways: bool = False) -> str:
+        return f"({super()._build_link(sources, targets, both_ways=both_ways)} IS TRUE)"
+
+    def _build_comparison(self, comparison: FieldComparison) -> str:
+        is_open = self._find_open_entries(comparison)
+        if is_open is None and not (self._lacks_copies and self.fields[comparison.field].of_entries):
+            return f"(({super()._build_comparison(comparison)}) IS TRUE)"
+
+        operator = comparison.operator.removeprefix("!")
+        holds = self._compare(comparison, operator)
+        if comparison.field == "value" and operator == "=":
+            holds = f"({holds} AND NOT {_IS_CUT})"
+        doubts = [_LACKS_ENTRIES] if self._lacks_copies else []
+        if is_open is not None:
+            is_open = f"({is_open} AND ({holds}) IS NOT TRUE)"  # a value that an export has removed is NULL
+            doubts.append(_ANY_ENTRY(is_open))
+        if comparison.operator.startswith("!"):
+            holds = f"NOT {holds} AND NOT {is_open or 0}"
+
+        result = self._bind([None])
+        self.comparisons[result.removeprefix(":")] = comparison
+        cases = f"WHEN m.entries = 0 THEN 0 WHEN {_ANY_ENTRY(holds)} THEN 1 WHEN {self._either(*doubts)} THEN {result}"
+        return f"(CASE {cases} ELSE 0 END)"
+
+    def _find_open_entries(self, comparison: FieldComparison) -> str | None:
+        """Return SQL for the entries that may have a text although their columns do not, or None if none may."""
+        is_search = "~" in comparison.operator
+        if comparison.field == "key" and is_search:  # a key that is not printable is stored in hexadecimal
+            parts = expand_values(self.fields["key"], comparison.values)
+            has_digits = self._either(*(f"INSTR(e.key, {self._bind([part.hex()])}) > 0" for part in parts))
+            return f"e.key GLOB '0x*' AND {has_digits}"
+        if comparison.field != "value":
+            return None
+        if is_search:
+            return _IS_CUT
+        values = expand_values(self.fields["value"], comparison.values)
+        has_size = f"e.value_size IN ({self._bind(map(len, values))})"
+        has_start = f"e.value IN ({self._bind(value[:KEPT_VALUE] for value in values)})"
+        return f"{_IS_CUT} AND {has_size} AND (e.value IS NULL OR {has_start})"

@@ -279,11 +279,12 @@ class Decision:
         due_ns = self.now_ns
         size = self.view.size if self.data is None else sum(map(len, self.packets))
         for rate in self.rates:
-            departure_ns = rate(due_ns, size)
+            # Each bucket is charged now. Charged at a later time, it would hold up the packets that skip the others.
+            departure_ns = rate(self.now_ns, size)
             if departure_ns is None:
                 self.lose("rate: queue full")
                 return 0
-            due_ns = departure_ns
+            due_ns = max(due_ns, departure_ns)
 
         if due_ns > self.now_ns:
             self.delay(due_ns - self.now_ns, cause="rate")
@@ -333,7 +334,8 @@ class ActionContext:
 
     ``rng`` is the link's own random stream, ``rule`` the rule's name. ``nodes`` kills and pauses nodes.
     ``mechanisms`` collects those of the actions that a user's function returns. These may name ``hosts``, or any if
-    that is empty. ``warn`` is ``Guard.warn``, and ``drawn`` is ``RuleGate.drawn``.
+    that is empty. ``warn`` is ``Guard.warn``, and ``drawn`` is ``RuleGate.drawn``. ``shared_effects`` are those that
+    all links of the rule have in common.
     """
 
     link: Link
@@ -345,3 +347,4 @@ class ActionContext:
     hosts: tuple[str, ...] = ()
     warn: Callable[[str], None] = lambda _sentence: None
     drawn: list[float] = field(default_factory=list)
+    shared_effects: dict[kinds.Action, ActionEffect] = field(default_factory=dict)

@@ -36,7 +36,7 @@ Distribution = Literal["uniform", "normal", "pareto"]
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """Base class of all actions. ``stage`` is what the action applies to, packets or messages."""
+    """The type of what a rule returns. ``stage`` is what the action applies to, packets or messages."""
 
     stage: ClassVar[Literal["packet", "message"]] = "packet"
     terminal: ClassVar[bool] = False
@@ -169,7 +169,8 @@ class Corrupt(Action):
 class Rate(Action):
     """Limit each link to ``kbit_s``, with a token bucket of ``burst_bytes``.
 
-    Packets share a bucket if your function returns the same rate for them. Packets above the rate wait. If more than
+    With ``shared``, all links of the rule have one bucket, like the links of a node behind its network card. If your
+    function returns rates with different arguments, each has its own buckets. Packets above the rate wait. If more than
     ``queue_bytes`` would wait, the packet is dropped (tail drop).
     """
 
@@ -177,8 +178,10 @@ class Rate(Action):
     kbit_s: float
     queue_bytes: int = 65536
     burst_bytes: int = 3000
+    shared: bool = False
 
     def __post_init__(self) -> None:
+        check_truth("shared of a rate", self.shared)
         check_number("a rate in kbit/s", self.kbit_s, 0.001, 1e9)
         check_number("a rate's queue in bytes", self.queue_bytes, 0, 1 << 26, whole=True)
         check_number("a rate's burst in bytes", self.burst_bytes, 1, 1 << 26, whole=True)

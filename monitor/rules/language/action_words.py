@@ -95,10 +95,14 @@ def _parse_reorder(cursor: Cursor, _word: str) -> kinds.Action:
 
 
 def _parse_rate(cursor: Cursor, _word: str) -> kinds.Action:
-    """Parse what follows ``rate``: ``512kbit [queue 128kB | latency 50ms] [burst 10kB]``."""
+    """Parse what follows ``rate``: ``512kbit [queue 128kB | latency 50ms] [burst 10kB] [shared]``."""
     options: dict[str, Any] = {"kbit_s": cursor.kbit_s()}
-    while cursor.at("queue", "burst", "latency"):
+    while cursor.at("queue", "burst", "latency", "shared"):
         word = cursor.take().text
+        if word == "shared":
+            options["shared"] = True
+            continue
+
         token = cursor.here
         if word == "latency":  # tc's tbf: the longest waiting time in the queue
             word = "queue"
@@ -197,7 +201,9 @@ def _write_rate(rate: kinds.Rate) -> str:
     text = f"rate {number(rate.kbit_s)}kbit"
     if rate.queue_bytes != default.queue_bytes:
         text += f" queue {rate.queue_bytes}"
-    return text if rate.burst_bytes == default.burst_bytes else f"{text} burst {rate.burst_bytes}"
+    if rate.burst_bytes != default.burst_bytes:
+        text += f" burst {rate.burst_bytes}"
+    return f"{text} shared" if rate.shared else text
 
 
 def _write_node(node: str) -> str:
@@ -249,8 +255,8 @@ PACKET_ACTIONS: tuple[RuleWord[kinds.Action], ...] = (
         {"corrupt": kinds.Corrupt},
     ),
     RuleWord(
-        "rate 512kbit [queue 128kB] [burst 10kB]",
-        "limits the bit rate of each link (token bucket)",
+        "rate 512kbit [queue 128kB] [burst 10kB] [shared]",
+        "limits the bit rate of each link; shared limits their sum",
         _parse_rate,
         {kinds.Rate: _write_rate},
         {"rate": kinds.Rate},

@@ -98,13 +98,13 @@ def test_the_driver_gets_no_grpc_threads_by_asking_for_the_adapter():
 def test_a_nodes_own_keys_and_applied_index_come_from_its_json_gateway(monkeypatch):
     asked = []
 
-    def call(target, method, body, timeout_s, _token, _tls):
+    def post(_endpoint, method, body, timeout_s, _token):
         asked.append((method, body.get("serializable")))
         if method == "maintenance/status":
             return {"raftAppliedIndex": "829"}
         return {"kvs": [{"key": "azE=", "value": "dg==", "mod_revision": "7"}, {"key": "azI=", "mod_revision": "9"}]}
 
-    monkeypatch.setattr("raftmon.adapters.etcd.http.call", call)
+    monkeypatch.setattr("raftmon.adapters.etcd.endpoint.Endpoint.post", post)
     adapter, node = EtcdAdapter({"server": sys.executable}), Topology.star(3).nodes[0]
     assert adapter.applied_index(node, 1.0) == 829
     assert adapter.contents(node, 10, 1.0) == {"k1": [7, "v"], "k2": [9, ""]}

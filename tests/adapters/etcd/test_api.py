@@ -10,6 +10,8 @@ from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused, Event, Watched
 from raftmon.adapters.etcd.endpoint import Endpoint
 
+pytestmark = pytest.mark.net  # gRPC may abort in a later fork of a process that has used it
+
 
 class FakeEtcd(rpc_pb2_grpc.KVServicer, rpc_pb2_grpc.WatchServicer, rpc_pb2_grpc.AuthServicer):
     """Numbers the puts, and gives each watch one event, or a compaction to every second one."""

@@ -7,7 +7,6 @@ import contextlib
 import pytest
 
 from raftmon.adapters.base import Definite
-from raftmon.adapters.etcd import http as etcd_http
 from raftmon.adapters.etcd.adapter import EtcdAdapter
 from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.network import EtcdNetwork
@@ -30,7 +29,7 @@ def test_members_tell_their_state_and_clients_go_on_once_authentication_is_on(cl
         with cluster.fault("enable-authentication"):
             pass
         with pytest.raises(Definite, match="user name is empty"):
-            etcd_http.call(target, "kv/range", {"key": "eA=="}, 5.0)
+            Endpoint(target).post("kv/range", {"key": "eA=="}, 5.0)
         leader = cluster.leader()
         cluster.restart(leader)  # it forgets its tokens
     cluster.wait_healthy()
@@ -57,7 +56,7 @@ def test_members_tell_their_state_and_clients_go_on_once_authentication_is_on(cl
 def test_a_refused_request_is_made_again_with_a_new_token(monkeypatch):
     tokens, asked = iter(("first", "second")), []
 
-    def call(_target, method, _body, _timeout_s, token="", tls=None):
+    def post(_endpoint, method, _body, _timeout_s, token=""):
         if method == "auth/authenticate":
             return {"token": next(tokens)}
         asked.append(token)
@@ -65,7 +64,7 @@ def test_a_refused_request_is_made_again_with_a_new_token(monkeypatch):
             raise Definite("UNAUTHENTICATED: etcdserver: invalid auth token")
         return {"raftTerm": "2"}
 
-    monkeypatch.setattr(etcd_http, "call", call)
+    monkeypatch.setattr(Endpoint, "post", post)
     login = Endpoint("10.77.1.2:2379", "root:secret")
     with pytest.raises(Definite, match="invalid auth token"):  # once more, not for ever
         login.call("maintenance/status", {}, 1.0)

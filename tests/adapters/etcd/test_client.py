@@ -12,6 +12,8 @@ from raftmon.adapters.contract.checks import TcpRelay
 from raftmon.adapters.etcd.client import EtcdClient
 from raftmon.adapters.etcd.endpoint import Endpoint
 
+pytestmark = pytest.mark.net  # gRPC may abort in a later fork of a process that has used it
+
 
 class FakeEtcd(rpc_pb2_grpc.KVServicer):
     """Counts what reaches it. ``before_answer`` may be set to something that happens after the work was done."""

@@ -8,12 +8,13 @@ import pytest
 from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.etcd import http
 from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused
 from raftmon.adapters.etcd.client import EtcdClient
 from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.observer import MemberWatch, member_api
 from raftmon.setup.util.waiting import eventually
+
+pytestmark = pytest.mark.net  # gRPC may abort in a later fork of a process that has used it
 
 
 class GuardedMember(rpc_pb2_grpc.KVServicer, rpc_pb2_grpc.WatchServicer, rpc_pb2_grpc.LeaseServicer):
@@ -59,7 +60,7 @@ def member(monkeypatch):
     rpc_pb2_grpc.add_WatchServicer_to_server(member, server)
     rpc_pb2_grpc.add_LeaseServicer_to_server(member, server)
     member.endpoint = Endpoint(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}", "root:secret", name="n1")
-    monkeypatch.setattr(http, "call", member.authenticate)
+    monkeypatch.setattr(Endpoint, "post", member.authenticate)
     server.start()
     with contextlib.closing(EtcdApi(member.endpoint, 30.0)) as member.api:
         yield member

@@ -21,10 +21,12 @@ from raftmon.adapters.capabilities import (
     WatchResponses,
 )
 from raftmon.adapters.etcd import client as etcd_client
-from raftmon.adapters.etcd.api import range_end
+from raftmon.adapters.etcd.channels import range_end
 from raftmon.adapters.etcd.client import EtcdClient
 from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.driver.workloads.registry import check_client, workload
+
+pytestmark = pytest.mark.net  # gRPC may abort in a later fork of a process that has used it
 
 
 @pytest.fixture

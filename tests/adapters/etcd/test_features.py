@@ -15,9 +15,9 @@ from raftmon.adapters.etcd.features.watchers import Watchers
 from raftmon.adapters.etcd.features.wording import describe_response
 from raftmon.adapters.etcd.observer import MemberWatch, ObservedEvent
 from raftmon.adapters.raft_traits import RaftTraits
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.features import Occurrence
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
 from raftmon.driver.testing.outcomes import NotSetUp, Undecided
+from raftmon.driver.testing.server_features.features import Occurrence
 
 NODES = [SimpleNamespace(name=f"n{number}", address=f"127.0.0.{number}") for number in (1, 2, 3)]
 CLUSTER = SimpleNamespace(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.driver.search.api.model import PossibleStates
-from raftmon.driver.search.api.spec_loader import declared_api
+from raftmon.driver.testing.server_features.api_model import PossibleStates
+from raftmon.driver.tools.search.api.spec_loader import declared_api
 
 READ_ALL = ("get", {"range": ["a", "z"], "revision": 0})
 LATER_S = 10.0

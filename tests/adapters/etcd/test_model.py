@@ -16,7 +16,7 @@ from raftmon.adapters.etcd.scripts import session as session_module
 from raftmon.adapters.etcd.scripts.connection import CallError
 from raftmon.adapters.etcd.scripts.session import Session
 from raftmon.adapters.etcd.services import Method, read_methods
-from raftmon.driver.testing.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.setup.binaries.servers import resolve
 
@@ -101,6 +101,22 @@ def test_a_refusal_by_a_known_bug_is_not_excused_as_a_disturbance(session, monke
         assert exchange(session, "Txn", {}, "UNAVAILABLE: database space exceeded") is None
 
 
+@pytest.mark.parametrize(
+    ("leader", "excuse", "error"), [("n2", "", None), ("n1", "", Anomaly), ("n1", "the machine stood still", NotSetUp)]
+)
+def test_the_target_of_an_accepted_move_must_lead(session, monkeypatch, leader, excuse, error):
+    session.methods = {"MoveLeader": Method("MoveLeader", "", rpc_pb2.MoveLeaderRequest, rpc_pb2.MoveLeaderResponse)}
+    session.model.membership.members[2] = ListedMember("n2", frozenset())
+    monkeypatch.setattr(session, "_await_leader", lambda: setattr(session.model.membership, "leader", leader))
+    monkeypatch.setattr(session_module, "find_excuse", lambda *_: excuse)
+
+    outcome = pytest.raises(error, match="n1 led instead of n2") if error else contextlib.nullcontext()
+    with outcome, session.without_waiting():
+        session.send(session.make_call("MoveLeader", {"targetID": 2}), lambda *_: rpc_pb2.MoveLeaderResponse())
+
+    assert session.leader == leader
+
+
 def test_a_delete_of_nothing_takes_no_revision(session):
     with pytest.raises(Anomaly, match="4 instead of 3 as the revision"):
         exchange(session, "DeleteRange", {"key": b"c"}, {}, revision=4)
@@ -153,7 +169,7 @@ def test_each_bug_without_a_scenario_names_a_test():
     keywords = {test.title.replace(" ", "-") for test in (*matrix.list_tests(False), *operations.list_tests(False))}
     of_features = ("authentication-", "members-")
 
-    keywords.add("replace-a-member")  # of the script restart
+    keywords |= {"replace-a-member", "long-cut"}  # of the scripts restart and partition
     assert {bug.test for bug in KNOWN_BUGS if bug.test and not bug.test.startswith(of_features)} <= keywords
 
 

@@ -12,6 +12,8 @@ from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.observer import EtcdObserver, MemberWatch
 from raftmon.setup.util.waiting import eventually
 
+pytestmark = pytest.mark.net  # gRPC may abort in a later fork of a process that has used it
+
 N1, N2 = (Endpoint(f"127.0.0.{number}:0", name=f"n{number}") for number in (1, 2))
 LAST = 7
 
@@ -70,21 +72,21 @@ def test_a_watch_that_broke_is_resumed_at_the_next_revision(member):
     member.breaks = 3
     watch = watched()
     watch.close()
-    assert (member.asked, list(watch.events), watch.wrong) == ([1, 4], [1, 2, 3, 4, 5, 6, 7], [])
+    assert (member.asked, list(watch.group_by_revision()), watch.wrong) == ([1, 4], [1, 2, 3, 4, 5, 6, 7], [])
 
 
 def test_a_watch_skips_what_was_compacted(member):
     member.compacted = 6
     watch = watched()
     watch.close()
-    assert (watch.skipped, list(watch.events)) == ([range(1, 6)], [6, 7])
+    assert (watch.skipped, list(watch.group_by_revision())) == ([range(1, 6)], [6, 7])
 
 
 def test_a_watch_takes_messages_of_many_frames(member):
     member.value = b"v" * 1_500_000
     watch = watched()
     watch.close()
-    assert (member.asked, len(watch.events)) == ([1], LAST)
+    assert (member.asked, len(watch.changes)) == ([1], LAST)
 
 
 def test_a_member_that_stops_does_not_wait_for_a_watch(member):

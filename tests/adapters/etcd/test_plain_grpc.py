@@ -11,6 +11,8 @@ from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused
 from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.plain_grpc import PlainChannel
 
+pytestmark = pytest.mark.net  # gRPC may abort in a later fork of a process that has used it
+
 REFUSAL = "etcdserver: 100 % of the keys are \N{LATIN SMALL LETTER A WITH DIAERESIS}"
 
 

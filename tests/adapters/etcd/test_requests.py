@@ -9,14 +9,14 @@ from random import Random
 import orjson
 import pytest
 
+from raftmon.adapters.api_spec import draw_value
 from raftmon.adapters.registry import with_server
-from raftmon.driver.search.api.causes import known_faults
-from raftmon.driver.search.api.findings import FindingKind
-from raftmon.driver.search.api.generator import draw_value
-from raftmon.driver.search.api.model import PossibleStates
-from raftmon.driver.search.api.program import program_of
-from raftmon.driver.search.api.spec_loader import declared_api
-from raftmon.driver.search.api.worker import ApiWorker
+from raftmon.driver.testing.server_features.api_findings import FindingKind
+from raftmon.driver.testing.server_features.api_model import PossibleStates
+from raftmon.driver.tools.search.api.causes import known_faults
+from raftmon.driver.tools.search.api.program import program_of
+from raftmon.driver.tools.search.api.spec_loader import declared_api
+from raftmon.driver.tools.search.api.worker import ApiWorker
 from tests.adapters.request_programs import played
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]

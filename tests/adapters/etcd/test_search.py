@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from raftmon.adapters.etcd.network import EtcdNetwork
-from raftmon.driver.search.messages.systems import SEARCHED
 from raftmon.driver.testing.stepping.executor import RecordedSteps, ScheduleExecutor, ScheduleResult
+from raftmon.driver.tools.search.messages.systems import SEARCHED
 from tests.support.retries import attempts
 
 pytestmark = [pytest.mark.servers, pytest.mark.cluster(server="etcd@3.4.23", **SEARCHED["etcd"].options)]

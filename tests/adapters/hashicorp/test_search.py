@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from raftmon.driver.search.messages.systems import SEARCHED
 from raftmon.driver.testing.stepping.executor import ScheduleExecutor, Situation
 from raftmon.driver.testing.stepping.spliced_network import InOrderNetwork, SplicedNetwork
+from raftmon.driver.tools.search.messages.systems import SEARCHED
 
 OPTIONS = SEARCHED["hashicorp-raft"].options
 pytestmark = [pytest.mark.net, pytest.mark.cluster(system="hashicorp-raft", **OPTIONS)]

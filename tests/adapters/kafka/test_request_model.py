@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from raftmon.adapters.kafka.requests import API
-from raftmon.driver.search.api.findings import FindingKind
-from raftmon.driver.search.api.model import PossibleStates
+from raftmon.driver.testing.server_features.api_findings import FindingKind
+from raftmon.driver.testing.server_features.api_model import PossibleStates
 
 TOPIC = {"retention_ms": None}
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftmon.adapters.kafka.network import KafkaNetwork
-from raftmon.driver.search.messages.systems import SEARCHED
+from raftmon.driver.tools.search.messages.systems import SEARCHED
 from tests.adapters.hashicorp.test_search import acknowledged
 
 pytestmark = [pytest.mark.net, pytest.mark.cluster(system="kafka", **SEARCHED["kafka"].options)]

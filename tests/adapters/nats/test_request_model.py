@@ -8,10 +8,10 @@ from typing import Any
 import orjson
 import pytest
 
+from raftmon.adapters.api_spec import draw_value
 from raftmon.adapters.nats.requests import API
-from raftmon.driver.search.api.findings import FindingKind
-from raftmon.driver.search.api.generator import draw_value
-from raftmon.driver.search.api.model import PossibleStates
+from raftmon.driver.testing.server_features.api_findings import FindingKind
+from raftmon.driver.testing.server_features.api_model import PossibleStates
 
 STREAM = {"replicas": 3, "max_msgs": -1, "max_msgs_per_subject": -1, "discard": "old"}
 

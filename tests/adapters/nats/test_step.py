@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.driver.search.debugger.typed import session
+from tests.driver.tools.step.typed import session
 
 _SESSIONS = 6
 """A node may pass the write on only after the cluster stands still again: then another session is looked at."""

@@ -10,7 +10,7 @@ from raftmon.adapters.rabbitmq.adapter import RabbitMqAdapter, leads
 from raftmon.adapters.rabbitmq.client import RabbitMqClient
 from raftmon.driver.cli import run
 from raftmon.driver.cli.run_options import config_of
-from raftmon.driver.testing.start import create_run
+from raftmon.driver.testing.lifecycle.start import create_run
 from raftmon.driver.workloads.base import Call
 from raftmon.driver.workloads.deliveries import QueueWorkload
 from raftmon.setup.errors import InputError

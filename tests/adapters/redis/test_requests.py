@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.adapters.redis import requests as declaration
-from raftmon.driver.search.api.spec_loader import declared_api
+from raftmon.driver.tools.search.api.spec_loader import declared_api
 from raftmon.setup.topology import Topology
 from tests.adapters.request_programs import played
 

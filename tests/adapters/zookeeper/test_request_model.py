@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from raftmon.adapters.zookeeper.requests import API
-from raftmon.driver.search.api.findings import FindingKind
-from raftmon.driver.search.api.model import PossibleStates
+from raftmon.driver.testing.server_features.api_findings import FindingKind
+from raftmon.driver.testing.server_features.api_model import PossibleStates
 
 
 def test_a_request_to_a_paused_server_may_take_effect_after_later_ones() -> None:

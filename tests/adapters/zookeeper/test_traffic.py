@@ -4,8 +4,8 @@ import struct
 
 import pytest
 
-from tests.driver.analysis.captures.made_captures import Talk, write_capture
-from tests.driver.analysis.captures.test_verdicts import checked
+from tests.driver.tools.captures.made_captures import Talk, write_capture
+from tests.driver.tools.captures.test_verdicts import checked
 
 GET, SET, SYNC = 4, 5, 9
 

@@ -7,10 +7,10 @@ import pytest
 
 from raftmon.driver.analysis.run_diff import differences, first_difference, likeliest_naming
 from raftmon.driver.run.faults.schedule import PlannedFault
-from raftmon.driver.search.faults.recorded import trigger_variants, with_nth_trigger
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.tools.search.faults.recorded import trigger_variants, with_nth_trigger
 from raftmon.monitor.raft.database.store import MessageStore
 from tests.monitor.raft.wire import message
 

@@ -15,7 +15,7 @@ from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.results import RunFacts
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.testing.recorded_client import FIRST_PROCESS
+from raftmon.driver.testing.fixtures.recorded_client import FIRST_PROCESS
 from tests.support.counters import make_counters
 from tests.support.recordings import judge_anew
 

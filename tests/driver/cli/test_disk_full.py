@@ -13,12 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.cli import main, search
+from raftmon.driver.cli import main
 from raftmon.driver.cli.console import say
 from raftmon.driver.cli.disk_full import StoreRoom, until_full
-from raftmon.driver.cli.findings import SearchReport
 from raftmon.driver.run.interruption import SIGNALS
-from raftmon.driver.search.engine.report import written_if_room
+from raftmon.driver.tools.search.commands import search
+from raftmon.driver.tools.search.commands.findings import SearchReport
+from raftmon.driver.tools.search.engine.report import written_if_room
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, RaftmonError
 
 WHAT_TO_DO = "make room, or give --store a folder on another disk"

@@ -2,8 +2,9 @@
 
 import pytest
 
-from raftmon.driver.cli import check, search, timeline
+from raftmon.driver.cli import check, timeline
 from raftmon.driver.quantities import duration_s, latency_ms
+from raftmon.driver.tools.search.commands import search
 from raftmon.monitor.message_rules.triggers import parse_trigger
 from raftmon.monitor.rules.language.cursor import Cursor
 from raftmon.setup.errors import InputError

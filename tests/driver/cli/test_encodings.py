@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main
-from raftmon.driver.scenarios.experiments.tables import BEGIN, END
+from raftmon.driver.tools.compare.tables import BEGIN, END
 
 pytestmark = pytest.mark.servers  # some commands look for etcd first
 

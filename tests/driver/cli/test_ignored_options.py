@@ -8,7 +8,8 @@ from raftmon.driver.cli import run, run_options
 from raftmon.driver.cli.ignored_options import describe_ignored_options
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
-from raftmon.driver.trials.matrix import Matrix
+from raftmon.driver.tools.trials import matrix_check
+from raftmon.driver.tools.trials.matrix import Matrix
 from raftmon.setup.errors import InputError
 from tests.support.command_line import raftmon
 
@@ -85,9 +86,9 @@ def test_limits_that_the_latency_exceeds_are_named(config, limits):
     ],
 )
 def test_the_shared_options_of_several_runs_are_checked_too(line, lists, ignored, monkeypatch):
-    monkeypatch.setattr(run_options, "provide", lambda _plan: None)
+    monkeypatch.setattr(matrix_check, "provide", lambda _plan: None)
     monkeypatch.setattr(run_options, "with_server", lambda _system, _server, options: options)
-    warnings = run_options.check_matrix(Matrix(options=tuple(line.split()), **lists))
+    warnings = matrix_check.check_matrix(Matrix(options=tuple(line.split()), **lists))
     assert [warning.split()[0] for warning in warnings] == ignored
 
 

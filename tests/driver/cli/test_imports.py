@@ -30,7 +30,7 @@ def test_the_check_of_a_history_imports_nothing_that_reads_a_run(tmp_path):
 
 def test_the_help_of_compare_imports_nothing_that_makes_a_run():
     modules = list_imports(RUN_COMMAND, "compare", "--help")
-    assert "raftmon.driver.cli.compare" in modules
+    assert "raftmon.driver.tools.compare.commands.compare" in modules
     assert not modules & {"pytest", "numpy", "raftmon.driver.run.plan"}
 
 

@@ -87,7 +87,7 @@ def test_each_rule_has_one_result_and_the_summary_counts_the_unexercised(tmp_pat
     with closing(sqlite3.connect(path)) as connection, connection:
         connection.execute("INSERT OR REPLACE INTO meta VALUES ('invariants', ?)", (json.dumps(rules),))
 
-    assert "1 of 3 rules were not exercised" in show(path)
+    assert "1 of 3 properties were not exercised" in show(path)
     verbose = show(path, "-v")
     assert dict(re.findall(rf"^  ({'|'.join(rules)}) +(.*?)  ", verbose, re.MULTILINE)) == {
         "ack_kept": "held 3 times",

@@ -298,9 +298,9 @@ def test_a_table_that_is_too_wide_keeps_whole_headings_its_title_and_its_caption
 
 _SHOW_SWEEP = """
 from raftmon.driver.cli.console import show
-from raftmon.driver.trials.matrix import Cell
-from raftmon.driver.trials.rows import RunRow
-from raftmon.driver.trials.tables import summary_table
+from raftmon.driver.tools.trials.matrix import Cell
+from raftmon.driver.tools.trials.rows import RunRow
+from raftmon.driver.tools.trials.tables import summary_table
 figures = {"verdict": "valid", "history_ok": 1234, "call_p50_ms": 2.5, "call_p99_ms": 120}
 figures |= {"longest_failover_ms": 1100, "outage_ms": 1600, "terms": 1}
 cells = [(system, fault) for system in ("etcd", "nats") for fault in ("none", FAULT)]

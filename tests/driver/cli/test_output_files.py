@@ -6,6 +6,7 @@ import importlib
 import os
 import re
 import shlex
+import shutil
 import sqlite3
 import subprocess
 import sys
@@ -19,7 +20,7 @@ from raftmon.driver.analysis.plots.svg import draw_document
 from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import COMMANDS, command_module
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.trials.tables import csv_text, junit, write_parquet
+from raftmon.driver.tools.trials.tables import csv_text, junit, write_parquet
 from raftmon.examples import recording
 from tests.support.command_line import raftmon
 
@@ -263,3 +264,11 @@ def test_a_full_disk_leaves_what_was_there(run, line, has_earlier):
     before, after = ({path.name: path.read_bytes() for path in Path(name).iterdir()} for name in ("before", "after"))
     assert len(before) == has_earlier
     assert after == before
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("more", [[], ["--csv", "tables"]])
+def test_an_export_chooses_its_run_once(run, capsys, more):
+    shutil.copytree(run.path, run.path.with_name("20200101T000000.000000Z"))
+    assert main(["export", run.path.parent.name[1:], "--pcapng", "raft.pcapng", *more]) == 0
+    assert capsys.readouterr().err.count("taking the newest") == 1

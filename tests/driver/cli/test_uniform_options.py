@@ -11,7 +11,7 @@ import pytest
 from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import COMMANDS, command_module
 from raftmon.driver.cli.guesses import SCRIPT_NAMES
-from raftmon.driver.testing.launch import SCRIPTS
+from raftmon.driver.testing.command.launch import SCRIPTS
 from tests.driver.cli.test_bad_input import refused
 from tests.support.command_line import raftmon
 

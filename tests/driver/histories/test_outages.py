@@ -8,8 +8,8 @@ from raftmon.driver.analysis.report.timeline import _bin_operations
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation, Outcome
 from raftmon.driver.histories.outages import answer_times, read_requests
-from raftmon.driver.scenarios.experiments.published import successes
 from raftmon.driver.storage.results import RunFacts
+from raftmon.driver.tools.compare.published import successes
 from tests.driver.analysis.results.test_outages import list_outages
 
 STEP_NS = 200_000_000

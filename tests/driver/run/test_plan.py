@@ -9,7 +9,7 @@ import pytest
 from raftmon.adapters.registry import system
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import RunPlan, make_plan
-from raftmon.driver.testing.start import create_run
+from raftmon.driver.testing.lifecycle.start import create_run
 from raftmon.setup.errors import InputError
 
 

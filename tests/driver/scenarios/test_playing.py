@@ -8,12 +8,12 @@ from rich.console import Console
 
 from raftmon.driver.cli import main
 from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, LoadedScenario, load_scenario
-from raftmon.driver.scenarios.reproduction import estimate_left_s
-from raftmon.driver.scenarios.runner import name_call, plan_attempts, read_recorded_results, to_reproduce
 from raftmon.driver.scenarios.scenario import Scenario
-from raftmon.driver.scenarios.tables import page, results, time_taken
 from raftmon.driver.storage.run_folder import RunFolder, find_run
-from raftmon.driver.trials.trial_pool import TrialPool
+from raftmon.driver.tools.reproduce.reproduction import estimate_left_s
+from raftmon.driver.tools.reproduce.tables import page, results, time_taken
+from raftmon.driver.tools.trials.scenario_runner import name_call, plan_attempts, read_recorded_results, to_reproduce
+from raftmon.driver.tools.trials.trial_pool import TrialPool
 from tests.support.fake_trials import attempt_row, fake_attempts
 
 SHOWN, NOT, BROKEN = "shown", "not shown", "could not be set up"

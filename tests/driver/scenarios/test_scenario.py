@@ -4,7 +4,6 @@ import dataclasses
 import inspect
 import itertools
 import json
-import re
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -22,12 +21,17 @@ from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.cluster.options import RULES, first_rules
 from raftmon.driver.scenarios.execution import call_play
 from raftmon.driver.scenarios.loader import AttemptOutcome, load_scenario, scenarios
-from raftmon.driver.scenarios.runner import ScenarioResult, VersionResult, read_recorded_results, to_reproduce
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.scenarios.stage import Stage
-from raftmon.driver.scenarios.templates import KINDS, new_scenario
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.testing.recorded_client import RecordedClient
+from raftmon.driver.testing.fixtures.recorded_client import RecordedClient
+from raftmon.driver.tools.reproduce.templates import KINDS, new_scenario
+from raftmon.driver.tools.trials.scenario_runner import (
+    ScenarioResult,
+    VersionResult,
+    read_recorded_results,
+    to_reproduce,
+)
 from raftmon.monitor.rules.language import parse_rule
 from raftmon.setup.errors import InputError
 from tests.support.command_line import raftmon
@@ -282,12 +286,8 @@ def test_a_mistake_in_a_scenario_is_told_with_its_line_and_fails_that_attempt_al
     assert ScenarioResult(PLAIN, side, None).exit_status == 64
 
 
-def test_help_explains_every_field_and_method_and_the_page_names_those_of_a_stage():
-    page = (Path(__file__).parents[3] / "docs" / "reference" / "python-scenario.md").read_text()
-    offered = vars(Stage)
-    methods = {name for name in offered if not name.startswith("_")} - {"close", "settle"}
-    assert {name for name in methods if not re.search(rf"[`.]{name}[`(:]", page)} == set()
-    shown = {**offered, **vars(EtcdApi)}
+def test_help_explains_every_field_and_method():
+    shown = {**vars(Stage), **vars(EtcdApi)}
     assert [name for name, one in shown.items() if name[0] != "_" and not inspect.getdoc(one)] == []
     explained = inspect.getdoc(Scenario) or ""
     fields = [field.name for field in dataclasses.fields(Scenario)]

@@ -9,11 +9,11 @@ from unittest.mock import MagicMock
 import pytest
 
 from raftmon.adapters.base import Indefinite
-from raftmon.driver.scenarios import attempt
 from raftmon.driver.scenarios.loader import LoadedScenario
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.tools.trials import scenario_attempt as attempt
 from raftmon.setup.binaries.servers import ServerMissing
 from raftmon.setup.errors import InputError
 from tests.support.command_line import raftmon

@@ -195,6 +195,13 @@ def assert_is_kept(stored, written, place):
         assert written == stored, place
 
 
+@pytest.mark.parametrize("reasons", [[], ["another reason"]], ids=["unchanged", "changed"])
+def test_what_a_migration_adds_to_a_list_is_there_once_after_writing(folder, reasons):
+    folder.save(RESULTS, {"checkers": {"register": {"valid": "valid"}}, "settled_checks": ["majority"]})
+    save_results(folder, structs.replace(Recording(folder).results, reasons=reasons))
+    assert Recording(folder).results.settled_checks == ["majority", "recovery"]
+
+
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: f"{path.parent.name}/{path.name}")
 def test_no_field_of_a_stored_run_is_lost_when_its_results_are_written_again(folder, archive):
     runs = read_stored_results(archive)

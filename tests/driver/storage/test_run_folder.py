@@ -99,8 +99,29 @@ def test_a_run_is_found_by_a_part_of_its_name_if_only_one_fits(tmp_path: Path):
 def test_a_whole_name_selects_its_newest_run(tmp_path: Path):
     _, replayed, _ = made(tmp_path, "stale"), made(tmp_path, "stale"), made(tmp_path, "other")
     assert find_run("stale", tmp_path).path == replayed.path
+
+
+def test_a_part_of_a_name_selects_the_newest_run_of_one_test(tmp_path: Path, capsys):
+    made(tmp_path, "test-late_vote").save("results.json", {"test": {"name": "late_vote"}})
+    unfinished, _ = made(tmp_path, "test-late_vote"), made(tmp_path, "other")
+    assert find_run("late_vote", tmp_path).path == unfinished.path
+    assert capsys.readouterr() == ("", f"raftmon: 'late_vote' matches 2 runs; taking the newest, {unfinished.path}\n")
+
+
+def test_two_tests_whose_runs_have_one_name_are_not_taken_for_repetitions(tmp_path: Path):
+    for name in ("vote[a b]", "vote[a/b]"):
+        made(tmp_path, "test-vote-a-b").save("results.json", {"test": {"name": name}})
     with pytest.raises(InputError, match="2 runs in"):
-        find_run("stal", tmp_path)
+        find_run("vote", tmp_path)
+
+
+@pytest.mark.parametrize("command", ["ctl heal --run vote", "exec --run vote n1 true"])
+def test_a_command_that_changes_something_does_not_guess_its_run(command: str, tmp_path: Path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    for _ in range(2):
+        made(tmp_path / "store", "test-vote")
+    assert main(command.split()) == 64
+    assert "2 runs in" in capsys.readouterr().err
 
 
 def test_a_whole_name_wins_over_a_part_of_another_name(tmp_path: Path):

@@ -4,13 +4,13 @@ import pytest
 
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.cli import main
-from raftmon.driver.serve.pages import render_run_list
 from raftmon.driver.storage.config import Config, StoredSettings
 from raftmon.driver.storage.index import select_runs
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.driver.storage.system_title import format_system_title, read_system
-from raftmon.driver.testing.start import create_run
+from raftmon.driver.testing.lifecycle.start import create_run
+from raftmon.driver.tools.serve.pages import render_run_list
 from tests.support.terminal import on_terminal
 from tests.tools.soak_verdicts.recorded import unpack
 

@@ -339,6 +339,9 @@ class Node:
             self.commit_until(min(request.commit, self.last))
             self.send("MsgHeartbeatResp", request.source, read=request.read)
             return
+        if request.index > self.last and not request.entries and self.has("accepts_empty_append"):
+            self.send("MsgAppResp", request.source, index=request.index, read=request.read)
+            return
         if request.index > self.last and self.has("accepts_gap"):
             self.log += [LogEntry(request.term)] * (request.index - self.last)
         elif not fits and not (request.index <= self.last and self.has("ignores_previous_term")):
@@ -370,6 +373,8 @@ class Node:
         if self.has("old_heartbeat_confirms_read"):
             self.confirmed[peer] = self.round
         if response.kind == "MsgHeartbeatResp":
+            if self.match[peer] < self.last and self.has("probes_log_end"):
+                self.next[peer] = self.last + 1
             if self.match[peer] < self.last and not self.has("never_resends"):
                 self.send_append(peer)
         elif response.reject and not self.has("counts_refused_append"):
@@ -435,12 +440,20 @@ class Node:
             "MsgAppResp": self.on_response,
             "MsgHeartbeatResp": self.on_response,
             "MsgSnap": self.on_snapshot,
-            "MsgTimeoutNow": lambda _: self.has("ignores_timeout_now") or self.stand("MsgVote", is_forced=True),
+            "MsgTimeoutNow": self.on_timeout_now,
             "MsgProp": lambda _: self.propose(packet.entries[0].request),
-            "MsgReadIndex": lambda _: self.begin_read(packet.read, packet.read.node),
+            "MsgReadIndex": lambda _: self.begin_read(
+                packet.read, packet.source if self.has("answers_relay") else packet.read.node
+            ),
             "MsgReadIndexResp": self.on_read_index,
         }
         handlers[packet.kind](packet)
+
+    def on_timeout_now(self, _order):
+        if self.has("transfer_begins_with_pre_vote"):
+            self.stand("MsgPreVote")
+        elif not self.has("ignores_timeout_now"):
+            self.stand("MsgVote", is_forced=not self.has("transfer_is_not_forced"))
 
     # Clients.
 
@@ -514,7 +527,8 @@ class Node:
         is_behind = is_promotion and self.match[request.key] < self.commit and not self.has("promotes_lagging_learner")
         if self.role != "leader" or is_behind or (self.has_open_change() and not self.has("overlaps_member_changes")):
             request.refuse()
-            return
+            if not (is_behind and self.has("appends_refused_promotion")):
+                return
         self.log.append(LogEntry(self.term, request=request, members=members))
         self.writes[request] = self.last
         self.replicate()

@@ -23,10 +23,10 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, LocalRead, Members, MoveLeader
 from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.driver.run.cluster.holds import NodeHolds
+from raftmon.driver.testing.fixtures.message_log import Message, MessageLog
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, take_notes
 from raftmon.driver.testing.scripts.raft import test_timers
 from raftmon.driver.testing.steering import fixture, network, pending
-from raftmon.driver.testing.steering.messages import Message, MessageLog
 from raftmon.monitor.raft.codecs.table import load_named_codec
 from raftmon.monitor.raft.message import MessageHead
 from raftmon.monitor.rules.conditions.messages import head_test

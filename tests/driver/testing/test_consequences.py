@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftmon.driver.run.faults import grudges
-from raftmon.driver.testing.consequences import possible_leaders, undisturbed_majority
+from raftmon.driver.testing.fixtures.consequences import possible_leaders, undisturbed_majority
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.recording import Recording
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.testing import observed_cluster
+from raftmon.driver.testing.fixtures import observed_cluster
 from raftmon.setup.errors import InputError
 from tests.driver.analysis.verdict.test_verdict_assembly import Run
 from tests.driver.run.cluster import simulation as simulation_module

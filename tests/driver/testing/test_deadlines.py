@@ -91,6 +91,7 @@ def test_a_failure_before_a_hang_is_reported_and_so_are_a_death_and_a_wrong_limi
     assert "what it found" in output
     assert "in never_ends" in output
     assert "the sandbox of this test was killed by SIGKILL" in output
+    assert "gRPC" not in output
     assert "test_timeout of the marker cluster: 'soon' is not a duration" in output
 
 
@@ -128,3 +129,10 @@ def test_raftmon_test_ends_a_hanging_test_as_an_error_and_keeps_its_run(tmp_path
         assert "did not end within 8 s" in read_results(run)["error"]
         assert "in command" in "".join(read_results(run)["test"]["evidence"])
         assert not (run.path / ".until-next-test").exists()
+
+
+@pytest.mark.sandbox
+def test_an_abort_beside_grpc_names_its_usual_cause(tmp_path):
+    source = "import os, grpc, pytest\n@pytest.mark.net\ndef test_aborts():\n    os.abort()\n"
+
+    assert "has left a channel or a server open" in run_project(tmp_path, source).stdout

@@ -84,6 +84,7 @@ def test_a_bug_breaks_the_rule(name, designs, switches, words):
         ("old_entry_not_committed_by_counting", "short_appends", "kept"),
         ("old_entry_not_committed_by_counting", "no_entry_at_election", "kept"),
         ("leader_finds_matching_entry", "no_entry_at_election", "kept"),  # the follower refuses only heartbeats
+        ("lost_append_is_repeated", "like_etcd+probes_log_end", "kept"),
         ("leader_finds_matching_entry", "leader_begins_at_one", "not applicable"),
         ("term_of_append_is_durable", "leader_begins_at_one", "kept"),
         ("no_vote_for_longer_older_log", "no_entry_at_election", "kept"),

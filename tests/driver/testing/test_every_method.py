@@ -33,12 +33,13 @@ WITHOUT_HOSTS = {
     "cluster": """acts answering check_holders close followers heal leader make_random receipt restore seed_choices
         wait_healthy find_leader find_busiest_group has_read_message logs_at query term""",
     "members": "roles",
-    "monitor": """acts add_given begin close continue_reports flush give heal held lift lose node notes pause release
-        record_deliveries remove restore resume rules stats stop switch_set_up take_acts triggers variables
-        watch windows""",
+    "monitor": """acts add_given begin close continue_reports flush give heal held keep_paused lift lose node notes
+        pause release record_deliveries remove restore resume rules stats stop switch_set_up take_acts triggers
+        variables watch windows""",
     "clients": "",
     "history": "operations assert_stores_equal assert_valid check incidents outages",
-    "load": "await_compaction await_recovery check_progress close end_faults restore_rules wait",
+    "load": """await_compaction await_recovery check_progress close end_faults outlast_backoff overflow_window
+        restore_rules wait""",
     "raft": """advance_term allow_all begin broken catch_up close heal_at_end kept list_unread_types need
         need_all_read need_asked new_key now release remove_rules require_awaited settle term_before until wait_held
         within prepare choose_group_of_keys describe_power_cuts""",

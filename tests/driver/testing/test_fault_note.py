@@ -3,7 +3,7 @@
 import pytest
 
 from raftmon.driver.run.cluster.leadership import LeaderSeen
-from raftmon.driver.testing.load import FaultNote
+from raftmon.driver.testing.clients.load import FaultNote
 
 WRITES = "11 writes acknowledged meanwhile"
 

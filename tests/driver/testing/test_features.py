@@ -12,11 +12,17 @@ from raftmon.adapters.registry import system
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.storage.results import Results, RunFacts
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.cluster_fixture import Activity
-from raftmon.driver.testing.features import FeatureSet, features_of, lacks_features, make_judge, scale_limit_s
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.cluster_fixture import Activity
 from raftmon.driver.testing.judging import decide_test
 from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken, take_sightings
+from raftmon.driver.testing.server_features.features import (
+    FeatureSet,
+    features_of,
+    lacks_features,
+    make_judge,
+    scale_limit_s,
+)
 from raftmon.setup.errors import InputError
 from tests.support.command_line import raftmon
 
@@ -139,7 +145,7 @@ def test_an_anomaly_with_two_symptoms_is_known_by_either(judge_of, version, name
 
 
 @pytest.mark.parametrize(
-    ("name", "checker", "rules", "is_excused"),
+    ("name", "checker", "rules", "is_exempt"),
     [
         ("etcd-21399", "invariants", ["read_index"], True),
         ("etcd-21399", "invariants", ["one_vote", "read_index"], False),
@@ -149,12 +155,12 @@ def test_an_anomaly_with_two_symptoms_is_known_by_either(judge_of, version, name
         ("etcd-paused-leader", "stores-agree", [], False),
     ],
 )
-def test_a_bug_excuses_only_the_checks_that_it_names(name, checker, rules, is_excused):
+def test_a_bug_excuses_only_the_checks_that_it_names(name, checker, rules, is_exempt):
     (bug,) = (bug for bug in KNOWN_BUGS if bug.name == name)
     row = Result(Valid.NO, checker, "invalid: wrong", {"broken_rules": rules}).to_row()
     results = Results(valid=Valid.NO, checkers={checker: row})
     verdict, _ = decide_test(results, Activity(ending_bug=bug), is_judged=True)
-    assert verdict is (Valid.YES if is_excused else Valid.NO)
+    assert verdict is (Valid.YES if is_exempt else Valid.NO)
 
 
 def test_time_limits_grow_with_the_election_timeout():

@@ -1,7 +1,7 @@
 """``raftmon test adapter`` shows how each type of message was read, and warns of those that were not."""
 
 from raftmon.adapters.file_check import FileReport
-from raftmon.driver.testing.file_listing import Listing, describe_types
+from raftmon.driver.testing.command.file_listing import Listing, describe_types
 from tests.monitor.raft.codecs.test_one_way_messages import APPEND, BACK, OUT, read_bodies
 
 

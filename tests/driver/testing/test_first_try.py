@@ -6,10 +6,10 @@ from unittest.mock import Mock
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.driver.testing import first_try
-from raftmon.driver.testing.features import await_response
-from raftmon.driver.testing.first_try import find_disturbance
+from raftmon.driver.testing.fixtures import first_try
+from raftmon.driver.testing.fixtures.first_try import find_disturbance
 from raftmon.driver.testing.outcomes import RuleBroken
+from raftmon.driver.testing.server_features.features import await_response
 from raftmon.setup.util.waiting import attempt, eventually
 
 SECOND_NS = 10**9

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftmon.driver.testing.golden import GoldenFiles, compare_with_text, name_release
+from raftmon.driver.testing.reporting.golden import GoldenFiles, compare_with_text, name_release
 
 GRANTED = "campaign n2\n  n1->n2 MsgVoteResp granted\n"
 REFUSED = "campaign n2\n  n1->n2 MsgVoteResp refused\n"
@@ -46,7 +46,7 @@ def test_missing_and_further_lines_are_a_mismatch(expected):
 
 @pytest.mark.parametrize("transcript", [GRANTED, ""])
 def test_a_missing_file_fails_and_is_not_written(tmp_path, transcript):
-    with pytest.raises(AssertionError, match=r"test_x\.txt does not exist: write it with pytest --raftmon-rewrite"):
+    with pytest.raises(AssertionError, match=r"is missing:\n.*test_x\.txt\n.* pytest --raftmon-rewrite"):
         GoldenFiles(tmp_path / "test_x", "etcd-3.5").compare(transcript)
     assert list_files(tmp_path) == []
 
@@ -55,13 +55,13 @@ def test_a_release_has_its_own_file_only_while_it_differs(tmp_path):
     old, new = (GoldenFiles(tmp_path / "test_x", release) for release in ("etcd-3.5", "etcd-3.6"))
     old.rewrite(GRANTED)
     new.compare(GRANTED)
-    with pytest.raises(AssertionError, match=r"differs from .*test_x\.txt"):
+    with pytest.raises(AssertionError, match=r"differs:\n--- .*test_x\.txt"):
         new.compare(REFUSED)
 
     new.rewrite(REFUSED)
     assert list_files(tmp_path) == ["test_x.txt", "test_x@etcd-3.6.txt"]
     old.compare(GRANTED)
-    with pytest.raises(AssertionError, match=r"differs from .*test_x@etcd-3\.6\.txt"):
+    with pytest.raises(AssertionError, match=r"differs:\n--- .*test_x@etcd-3\.6\.txt"):
         new.compare(GRANTED)
 
     new.rewrite(GRANTED)
@@ -98,7 +98,7 @@ import os
 
 import pytest
 
-from raftmon.driver.testing.golden import compare_with_file, compare_with_text
+from raftmon.driver.testing.reporting.golden import compare_with_file, compare_with_text
 
 
 @pytest.mark.parametrize("node", ["n1", "../n2"])
@@ -132,7 +132,7 @@ def test_the_option_rewrites_files_and_no_texts(tmp_path, monkeypatch):
 
     output = run_cases("campaign", "--raftmon-rewrite")
     assert "2 failed, 3 passed" in output
-    assert "differs from the expected text" in output
+    assert "--- expected" in output
     assert "test_twice has one golden file" in output
     assert list_files(tmp_path / "transcripts" / "test_cases") == [
         "TestGroup.test_file.txt",

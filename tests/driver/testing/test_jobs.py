@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftmon.driver.testing.pacing import Pace, has_room
+from raftmon.driver.testing.command.pacing import Pace, has_room
 
 
 def make_test(fixture, **options):
@@ -44,3 +44,14 @@ def test_cheap_tests_are_added_until_two_cpus_are_busy(cpus_per_test, most_jobs,
         machine.idle_s += 0.1 * max(0.0, 1 - cpus_per_test * len(running) / 2)
 
     assert len(running) == at_a_time
+
+
+@pytest.mark.parametrize(
+    ("is_repeating", "idle_s", "is_admitted"), [(False, 0.0, True), (True, 0.0, False), (True, 0.5, True)]
+)
+def test_beside_a_repeated_test_another_begins_only_on_idle_cpus(is_repeating, idle_s, is_admitted):
+    machine = SimpleNamespace(now_s=0.0, idle_s=0.0)
+    pace = Pace(6, 12, lambda: machine.now_s, lambda: machine.idle_s)
+    machine.now_s, machine.idle_s = 1.0, idle_s
+
+    assert pace.admit(make_test("raft"), [make_test("raft")], is_repeating=is_repeating) == is_admitted

@@ -18,7 +18,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from raftmon.driver.testing.preloading import preload_programs
+from raftmon.driver.testing.command.preloading import preload_programs
 from raftmon.testing import NotSetUp, eventually, under_load
 
 preload_programs()

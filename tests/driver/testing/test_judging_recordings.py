@@ -12,19 +12,19 @@ import pytest
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.analysis.verdict.explanations import explain_run
 from raftmon.driver.analysis.verdict.history_check import CheckConfig, check_history
-from raftmon.driver.analysis.verdict.liberties import LeftOut, excuse_forced_node
+from raftmon.driver.analysis.verdict.preconditions import LeftOut, exempt_forced_node
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.fault_record import ReceiptRow
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import Liberties, RunFacts
+from raftmon.driver.storage.results import ActionsOfTest, RunFacts
 from raftmon.driver.storage.results import TestRow as Row
-from raftmon.driver.testing.cluster_fixture import Activity
+from raftmon.driver.testing.fixtures.cluster_fixture import Activity
+from raftmon.driver.testing.fixtures.plain_writes import PlainWrites
+from raftmon.driver.testing.fixtures.recorded_client import FIRST_PROCESS
 from raftmon.driver.testing.judging import complete_recording
-from raftmon.driver.testing.plain_writes import PlainWrites
-from raftmon.driver.testing.recorded_client import FIRST_PROCESS
-from raftmon.driver.testing.stored_outcome import save_outcome
+from raftmon.driver.testing.reporting.stored_outcome import save_outcome
 from tests.driver.analysis.results.test_outages import list_outages
 from tests.driver.analysis.verdict.test_verdict_assembly import Run, change_a_hash
 from tests.support.recordings import judge_anew
@@ -38,11 +38,11 @@ def run(tmp_path):
     return Run(tmp_path)
 
 
-def judge(run, own_outcome="ok", liberties=None, **activity):
+def judge(run, own_outcome="ok", test_actions=None, **activity):
     """Return the verdict on the test, after asserting that the stored run gets the same when it is judged again."""
     failed = own_outcome != "ok"
-    taken = Liberties(**{"ran_workload": True, "has_failed": failed, **(liberties or {})})
-    complete_recording(run.folder, run.facts, Activity(liberties=taken, **activity))
+    taken = ActionsOfTest(**{"ran_workload": True, "has_failed": failed, **(test_actions or {})})
+    complete_recording(run.folder, run.facts, Activity(test_actions=taken, **activity))
     results = judge_anew(run.folder, run.facts)
     test = Row(name="test_it", own_outcome=own_outcome, finding="so it says", left_out=results.test.left_out)
     (run.folder.path / "results.json").unlink()
@@ -80,7 +80,7 @@ def test_a_gap_in_the_recording_counts_also_without_a_history(run, has_gap, verd
     run.folder.history.write_text("")
     if has_gap:
         run.edit("monitor.json", lose_packets)
-    assert judge(run, liberties={"ran_workload": False}) is verdict
+    assert judge(run, test_actions={"ran_workload": False}) is verdict
 
 
 @pytest.mark.parametrize(
@@ -115,7 +115,7 @@ def test_a_failed_assertion_stands_beside_a_gap(run):
 def test_different_stores_are_expected_only_if_the_tests_own_rule_changed_data(run, rule, counts, verdict):
     run.edit("stores.jsonl", change_a_hash)
     run.edit("monitor.json", lambda monitor: monitor["rules"].update({rule: {"errors": 0, "bytes": 0, **counts}}))
-    assert judge(run, liberties={"given_rules": ["given"]}) is verdict
+    assert judge(run, test_actions={"given_rules": ["given"]}) is verdict
 
 
 def test_seconds_count_from_the_first_operation_and_idle_clients_have_no_outage(run):
@@ -200,7 +200,7 @@ def test_a_backup_explains_only_the_first_value_of_a_key(run, key, verdict):
 def test_a_restore_excuses_the_history_only_if_it_undid_a_write(run, undoes_writes, verdict):
     read_now(run, "k0", -7)
     period_ns = (0, run.facts.ended_ns) if undoes_writes else (0, 1)
-    assert judge(run, liberties={"undone_periods_ns": [period_ns]}) is verdict
+    assert judge(run, test_actions={"undone_periods_ns": [period_ns]}) is verdict
 
     stored = Recording(run.folder).results
     assert "wire" in stored.test.left_out
@@ -208,13 +208,13 @@ def test_a_restore_excuses_the_history_only_if_it_undid_a_write(run, undoes_writ
 
 
 @pytest.mark.parametrize(
-    ("witnesses_ns", "is_excused"), [([(1, 9)], True), ([(1, 9), (1, 2)], False), ([(8, 9)], False), ([], False)]
+    ("witnesses_ns", "is_exempt"), [([(1, 9)], True), ([(1, 9), (1, 2)], False), ([(8, 9)], False), ([], False)]
 )
-def test_a_forced_start_excuses_only_contradictions_across_it(run, witnesses_ns, is_excused):
+def test_a_forced_start_excuses_only_contradictions_across_it(run, witnesses_ns, is_exempt):
     violations = [{"witnesses": [{"time_ns": time_ns} for time_ns in pair]} for pair in witnesses_ns]
     result = Result(Valid.NO, "invariants", "invalid: wrong", {"violations": violations})
-    recording = Recording.so_far(run.folder, RunFacts(liberties=Liberties(forced_ns=5)))
-    assert isinstance(excuse_forced_node(recording, result), LeftOut) == is_excused
+    recording = Recording.so_far(run.folder, RunFacts(test_actions=ActionsOfTest(forced_ns=5)))
+    assert isinstance(exempt_forced_node(recording, result), LeftOut) == is_exempt
 
 
 @pytest.mark.parametrize(("left_out", "verdict"), [(["stores-agree"], Valid.YES), ([], Valid.NO)])

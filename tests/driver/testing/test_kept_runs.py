@@ -15,7 +15,7 @@ import pytest
 from raftmon.adapters import file_check
 from raftmon.driver.analysis.exports.archive import pack
 from raftmon.driver.storage.run_folder import REPLACEABLE, RunFolder, list_runs
-from raftmon.driver.testing.kept_runs import (
+from raftmon.driver.testing.reporting.kept_runs import (
     compact_abandoned,
     mark_replaceable,
     open_invocation,

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from raftmon.driver.testing import script_session
+from raftmon.driver.testing.command import script_session
 
 
 def test_an_interrupt_outside_of_the_session_is_an_interruption(monkeypatch):

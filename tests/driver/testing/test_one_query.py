@@ -16,8 +16,8 @@ from raftmon.driver.analysis.messages.selection import list_messages
 from raftmon.driver.analysis.report.message_list import pack_messages
 from raftmon.driver.cli import main
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.testing import recorded_messages
-from raftmon.driver.testing.steering.messages import MessageLog
+from raftmon.driver.testing.fixtures import recorded_messages
+from raftmon.driver.testing.fixtures.message_log import MessageLog
 from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.raft.database.query import Filter
 from raftmon.monitor.raft.database.store import MessageStore
@@ -217,3 +217,16 @@ def test_a_member_that_was_added_during_a_test_has_its_id(tmp_path):
     store.add(message("MsgHeartbeatResp", "n4", "n1", at_ms=2), None, True)
     store.finish([], {}, [])
     assert [each.from_id for each in live.select(Filter())] == ["a1" * 8, "b4" * 8]
+
+
+def test_outlines_equal_the_messages_that_are_selected(tmp_path):
+    store = MessageStore(tmp_path / "messages.sqlite", live=True)
+    store.add(message("MsgApp", log_term=1, index=4, commit=3, entries=[(2, 5, b"x")], at_ms=1, group="g"), None, True)
+    store.add(message("MsgAppResp", "n2", "n1", index=4, reject=True, at_ms=2), "drop, by rule r1", False)
+    store.add(dataclasses.replace(message("MsgSnap", at_ms=3), snapshot_index=9, size=70), None, None)
+    store.finish([], {}, [])
+    live = recorded_messages.LiveMessages(tmp_path)
+
+    assert live.list_outlines(0) == live.select(Filter())
+    assert [each.entries for each in live.list_outlines(0)] == [1, 0, 0]
+    assert [each.id for each in live.list_outlines(2)] == [3]

@@ -54,7 +54,7 @@ def test_a_broken_rule_is_stored_with_its_messages(tmp_path):
 
     answers = assert_verdict_everywhere(tmp_path / run, "invalid", "no_vote_for_longer_older_log is broken", finding)
     # The recording proves the wrong vote too if the voter's own candidacy happens to cross the request.
-    assert re.search("no other violation in|Raft rule vote_log", answers["check"].text), answers["check"].text
+    assert re.search("no other violation in|Raft property vote_log", answers["check"].text), answers["check"].text
     for asked in ("check", "explain", "report"):
         assert all(message in answers[asked].text for message in messages), answers[asked].text
 

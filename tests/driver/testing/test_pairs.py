@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.testing.pairs import cover_pairs
+from raftmon.driver.testing.server_features.pairs import cover_pairs
 
 DIMENSIONS = ("abcde", "fgH", "ijKL", "mno", "pqR")
 MASKING = set("HKLR")

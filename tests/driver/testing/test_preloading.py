@@ -41,7 +41,7 @@ def test_list_forks(cluster):
 def test_which_processes_are_forked(tmp_path, options, forks):
     (tmp_path / "test_forks.py").write_text(SCRIPT)
     (tmp_path / "my_rules.py").write_text("def packet(view):\n    return None\n")
-    command = module_command("raftmon.driver.testing.script_session", "1", "", "test_forks.py", *options)
+    command = module_command("raftmon.driver.testing.command.script_session", "1", "", "test_forks.py", *options)
 
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
 

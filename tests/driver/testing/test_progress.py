@@ -10,13 +10,13 @@ import pytest
 
 from raftmon.adapters.etcd.codec import CODEC
 from raftmon.adapters.raft_traits import RaftTraits
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import Stuck
-from raftmon.driver.testing.steering.messages import Message
-from raftmon.driver.testing.steering.progress.elections import MAX_LAPSES, MAX_ROUNDS
-from raftmon.driver.testing.steering.progress.oracle import find_stall
-from raftmon.driver.testing.steering.progress.period import FailedWrite, QuorumPeriod, StallCause
-from raftmon.driver.testing.steering.progress.replication import MAX_BEATS
-from raftmon.driver.testing.steering.progress.watch import ProgressWatch
+from raftmon.driver.testing.progress.elections import MAX_LAPSES, MAX_ROUNDS
+from raftmon.driver.testing.progress.oracle import find_stall
+from raftmon.driver.testing.progress.period import FailedWrite, QuorumPeriod, StallCause
+from raftmon.driver.testing.progress.replication import MAX_BEATS
+from raftmon.driver.testing.progress.watch import ProgressWatch
 
 PERIOD = QuorumPeriod(
     nodes=frozenset({"n1", "n2"}),
@@ -139,6 +139,19 @@ def test_a_voter_whose_response_took_a_whole_round_may_still_answer(recording, l
 def test_only_a_better_log_is_a_reason_to_refuse_a_pre_vote(recording, voters_index, cause):
     for _ in range(MAX_LAPSES):
         recording.ask("n2->n1", "MsgPreVote", 3, after_s=0.7, index=voters_index, delivered=False)
+        recording.ask("n1->n2", "MsgPreVote", 3, "refuse", after_s=0.7)
+
+    stall = recording.judge()
+
+    assert (stall and stall.cause) == cause
+
+
+@pytest.mark.parametrize(("rounds", "cause"), [(MAX_LAPSES + 1, None), (MAX_LAPSES + 2, StallCause.NEEDLESS_REFUSALS)])
+def test_each_outdated_request_explains_one_late_refusal(recording, rounds, cause):
+    for _ in range(2):
+        recording.ask("n1->n2", "MsgPreVote", 1, after_s=0.7)
+    for _ in range(rounds):
+        recording.ask("n2->n1", "MsgPreVote", 3, after_s=0.7, delivered=False)
         recording.ask("n1->n2", "MsgPreVote", 3, "refuse", after_s=0.7)
 
     stall = recording.judge()

@@ -8,14 +8,14 @@ import pytest
 
 from raftmon.adapters.raft_traits import with_early_snapshots
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.testing import load as load_module
+from raftmon.driver.testing.clients import load as load_module
 from raftmon.driver.testing.outcomes import BadVerdict, Ending
+from raftmon.driver.testing.progress import replication, under_load, watch
+from raftmon.driver.testing.progress import watch as watch_module
+from raftmon.driver.testing.progress.period import Stall, StallCause
+from raftmon.driver.testing.progress.under_load import LoadProgress
 from raftmon.driver.testing.scripts.raft.test_awkward_states import BROKEN_SNAPSHOTS
 from raftmon.driver.testing.scripts.raft.transfers import allow_snapshot, miss_writes
-from raftmon.driver.testing.steering.progress import replication, under_load, watch
-from raftmon.driver.testing.steering.progress import watch as watch_module
-from raftmon.driver.testing.steering.progress.period import Stall, StallCause
-from raftmon.driver.testing.steering.progress.under_load import LoadProgress
 from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.events import RuleRemoved

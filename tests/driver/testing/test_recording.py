@@ -4,7 +4,7 @@ import itertools
 import json
 
 from raftmon.driver.histories.event_writer import EventWriter
-from raftmon.driver.testing.recorded_client import RecordedClient
+from raftmon.driver.testing.fixtures.recorded_client import RecordedClient
 
 
 class Store:

@@ -5,7 +5,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from raftmon.driver.testing import launch
+from raftmon.driver.testing.command import launch
 from raftmon.setup.errors import InputError
 
 REPORT = '<testsuites><testsuite><testcase name="{}"/></testsuite></testsuites>'

@@ -6,12 +6,12 @@ from types import SimpleNamespace
 import pytest
 
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
-from raftmon.driver.testing import script_screen
+from raftmon.driver.testing.command import script_screen
+from raftmon.driver.testing.command.script_answer import TestedServer, format_answer
+from raftmon.driver.testing.command.script_screen import ScriptScreen
 from raftmon.driver.testing.outcomes import Ending, Sighting
-from raftmon.driver.testing.reports import Summary
-from raftmon.driver.testing.script_answer import TestedServer, format_answer
-from raftmon.driver.testing.script_output import EarlierFindings, format_test, format_totals
-from raftmon.driver.testing.script_screen import ScriptScreen
+from raftmon.driver.testing.reporting.reports import Summary
+from raftmon.driver.testing.reporting.script_output import EarlierFindings, format_test, format_totals
 from raftmon.setup.shipped_files import locate
 
 OLD = TestedServer("etcd", "etcd@3.5.2", "3.5.2", KNOWN_BUGS, "quotas")

@@ -139,11 +139,13 @@ def describe(world):
 def _replace_helpers(monkeypatch):
     helpers = {
         "describe_system": describe,
+        "draw_power_cut": lambda _cluster, node: f"drawn cut of {node}",
         "eventually": lambda ask, what, _s=0: eventually(ask, what, timeout_s=0),
         "find_excuse": lambda world, _ns: "an election" if world.fault == "excused timeout" else "",
         "register_options": lambda _world: {},
         "repeat_if_excused": lambda _world, _failure, request: request(),
         "require_settled": lambda world: world.applied.update(world.committed),
+        "tear_write": lambda cluster, *arguments: cluster.tear_write(*arguments),
         "time": SimpleNamespace(sleep=lambda _s: None, monotonic_ns=lambda: 10**9),
         "under_load": lambda cluster, _clients: contextlib.nullcontext(cluster.load),
         "unless_hindered": contextlib.nullcontext,
@@ -260,7 +262,7 @@ RECOVER = call.load.await_recovery()
     [
         (restart.test_killed_nodes_come_back_and_agree, 3, {"who": "all"}, "kill-all"),
         (restart.test_paused_nodes_go_on_as_if_no_time_had_passed, 3, {"who": "leader"}, "pause-leader"),
-        (restart.test_what_was_acknowledged_survives_a_power_cut, 3, {"who": "all"}, "power-cut(node=all)"),
+        (restart.test_what_was_acknowledged_survives_a_power_cut, 3, {"who": "all"}, "drawn cut of all"),
         (partition.test_nothing_acknowledged_is_gone, 3, {"kind": "one-way"}, "one-way(how=reject)"),
         (partition.test_nothing_acknowledged_is_gone, 3, {"kind": "star"}, "cut(links=n3<->n1)"),
         (
@@ -358,6 +360,27 @@ def test_only_an_old_write_without_a_response_waits_at_the_heal(outcome, call_ns
     result = play(partition.test_clients_that_still_wait_at_the_heal_get_true_results, cluster)
     assert result == "1 client waiting" if is_waiting else isinstance(result, NotSetUp)
     assert cluster.add_writer.call_count == partition.PATIENT_CLIENTS
+
+
+def test_a_node_writes_after_a_drawn_power_cut_and_loses_power_again():
+    cluster = make_loaded()
+    cluster.load.outlast.return_value.nodes = ["n1"]
+
+    play(restart.test_what_was_acknowledged_survives_a_power_cut, cluster, who="leader")
+
+    drawn, plain = call.load.outlast("drawn cut of leader"), call.load.fault("power-cut(node=n1)")
+    assert cluster.method_calls == [drawn, RECOVER, plain]
+
+
+@pytest.mark.parametrize(("forgetful_step", "kind"), [("", str), ("tear_write", RuleBroken), ("fault", RuleBroken)])
+def test_a_write_is_read_after_each_later_cut(forgetful_step, kind):
+    store = {}
+    cluster = make_loaded(1)
+    cluster.recorded.return_value = SimpleNamespace(write=store.__setitem__, read=store.get)
+    if forgetful_step:
+        getattr(cluster, forgetful_step).side_effect = lambda *_, **__: contextlib.nullcontext(store.clear())
+
+    assert isinstance(play(restart.test_what_was_acknowledged_survives_torn_writes, cluster), kind)
 
 
 @pytest.mark.parametrize("script", SCRIPTS)

@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 import pytest
 
 from raftmon.driver.storage.run_folder import list_runs
-from raftmon.driver.testing.kept_runs import remove_replaceable
+from raftmon.driver.testing.reporting.kept_runs import remove_replaceable
 from raftmon.testing import eventually
 from tests.support.command_line import command_line
 from tests.support.terminal import CTRL_C, Terminal
@@ -20,8 +20,8 @@ from tests.support.terminal import CTRL_C, Terminal
 SHOW_ROWS = """
 import sys
 from raftmon.driver.testing.outcomes import Ending
-from raftmon.driver.testing.script_output import OutputLine, format_progress
-from raftmon.driver.testing.script_screen import ScriptScreen
+from raftmon.driver.testing.reporting.script_output import OutputLine, format_progress
+from raftmon.driver.testing.command.script_screen import ScriptScreen
 
 screen = ScriptScreen()
 screen.show_progress(format_progress([Ending.OK, Ending.FAILED], 40, ["isolate leader"] * 12, 62))

@@ -12,8 +12,8 @@ from raftmon.adapters.kafka.codec import CODEC as KAFKA
 from raftmon.adapters.nats.codec import CODEC as NATS
 from raftmon.adapters.raft_traits import with_early_snapshots
 from raftmon.adapters.zookeeper.codec import QUORUM
+from raftmon.driver.testing.fixtures.steerable import why_not_steerable
 from raftmon.driver.testing.scripts.raft import test_replication, test_snapshots, test_timers
-from raftmon.driver.testing.steering.network import why_not_steerable
 from raftmon.setup.errors import InputError
 from raftmon.testing import Definite, NotSetUp, Pending, RuleBroken, TestRaft
 

@@ -15,7 +15,7 @@ import json, sys, pytest
 from _pytest.mark import KeywordMatcher
 from _pytest.mark.expression import Expression
 from raftmon.driver.testing import scripts
-from raftmon.driver.testing.script_output import keyword_of, replace_titles, title_of
+from raftmon.driver.testing.reporting.script_output import keyword_of, replace_titles, title_of
 
 def select(expression, tests):
     try:

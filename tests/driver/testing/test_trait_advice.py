@@ -51,7 +51,7 @@ def test_the_raft_of_the_paper_and_a_restarted_leader_get_no_advice():
 def test_timeouts_outside_the_declared_range_are_named(timeout_s, fits):
     lines = suggest_traits([sent(term * timeout_s, "n1", "MsgVote", term) for term in range(6)], TRAITS)
 
-    advice = f"candidates stood about every {1000 * timeout_s:.0f} ms: check election_timeout_ms = [1000, 2000]"
+    advice = f"nodes campaigned about every {1000 * timeout_s:.0f} ms: check election_timeout_ms = [1000, 2000]"
     assert lines == ([] if fits else [advice])
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from raftmon.driver.testing.blocks import block
+from raftmon.driver.testing.fixtures.blocks import block
 from raftmon.driver.testing.outcomes import NeverEntered, RaftmonWarning
-from raftmon.driver.testing.unentered import UNENTERED
+from raftmon.driver.testing.reporting.unentered import UNENTERED
 
 
 @block("fault", routed=False)

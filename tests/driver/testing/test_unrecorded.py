@@ -9,7 +9,7 @@ from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.testing.unrecorded import _find_logged_keys
+from raftmon.driver.testing.fixtures.unrecorded import _find_logged_keys
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.message import Entry
 from tests.monitor.raft.wire import message

@@ -3,9 +3,9 @@
 import pytest
 
 from raftmon.monitor.dry_run.replay import replay
-from raftmon.monitor.raft.database.store import KEPT_VALUE
+from raftmon.monitor.raft.database.schema import KEPT_VALUE
 from raftmon.monitor.recorder.message_sink import decode_capture
-from tests.driver.analysis.captures.made_captures import write_capture
+from tests.driver.tools.captures.made_captures import write_capture
 from tests.monitor.raft.wire import STREAM_ANSWER, Wire, chunk, entry, frame, put, raftpb, stream_request
 
 REPEATS = 18

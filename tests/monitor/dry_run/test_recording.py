@@ -7,7 +7,7 @@ import pytest
 from raftmon.monitor.dry_run.replay import replay
 from raftmon.monitor.packets.view import ACK, SYN, PacketView
 from raftmon.monitor.splice.segments import build, parse
-from tests.driver.analysis.captures.made_captures import write_capture
+from tests.driver.tools.captures.made_captures import write_capture
 from tests.monitor.raft.wire import STREAM_ANSWER, Wire, chunk, entry, full, put, raftpb, stream_request
 
 APPEND = chunk(full(raftpb(3, log_term=2, index=9, entries=[entry(2, 10, put(b"k", bytes(20_000)))])))

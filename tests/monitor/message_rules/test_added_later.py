@@ -13,7 +13,7 @@ from raftmon.adapters.hashicorp.codec import CODEC as HASHICORP
 from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.view import ACK, SYN, PacketView
-from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.codecs.base import load_built_in
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.rules.actions.kinds import MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
@@ -64,7 +64,7 @@ def read_packets(capture):
 
 def watch(name, added_at):
     """Return the packet's position and the view of each message that a rule sees, if it is added at that position."""
-    codec = next(codec for codec in BUILT_IN if codec.name == name)
+    codec = next(codec for codec in load_built_in() if codec.name == name)
     stage = EditedRules(Agent()) if codec.editable else message_rules(codec, present=bytes, send=len)
     engine = RuleEngine(LINKS, "seed", 0, message_stage=stage, strict=True)
     packets = read_packets(CAPTURES[name])
@@ -83,7 +83,7 @@ def watch(name, added_at):
 
 def test_every_codec_that_can_edit_has_a_capture():
     """Codecs of calls read every connection from its first byte, with or without a rule."""
-    assert {codec.name for codec in BUILT_IN if codec.takes_rules and codec.calls is None} == set(CAPTURES)
+    assert {codec.name for codec in load_built_in() if codec.takes_rules and codec.calls is None} == set(CAPTURES)
 
 
 @pytest.mark.slow

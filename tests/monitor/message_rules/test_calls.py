@@ -23,7 +23,7 @@ from tests.monitor.message_rules.relay import Relay
 from tests.monitor.raft.codecs.test_grpc_calls import DESCRIPTOR, Answer, Ask
 from tests.support.go_programs import GO_SETTINGS
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.net  # gRPC may abort in a later fork of a process that has used it
 
 PATIENCE_S = 30
 LARGE = 100_000  # more than the first window of HTTP/2

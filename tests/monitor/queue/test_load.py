@@ -6,7 +6,7 @@ import pytest
 from msgspec import to_builtins
 
 from raftmon.driver.analysis.results.rule_outcomes import describe_idle_rules
-from raftmon.driver.testing.run_warnings import RunWarnings
+from raftmon.driver.testing.reporting.run_warnings import RunWarnings
 from raftmon.monitor.fidelity import Spoils, describe_starvation, find_disturbances
 from raftmon.monitor.queue.load import LoadMeter, ThreadTimes
 from raftmon.monitor.rules.actions.kinds import Call, MessageCall

@@ -10,7 +10,7 @@ from raftmon.adapters.hashicorp import codec as hashicorp
 from raftmon.adapters.zookeeper import codec as zookeeper
 from raftmon.monitor.raft import codec_contract
 from raftmon.monitor.raft.codec_contract import test_codec as contract
-from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.codecs.base import load_built_in
 from raftmon.setup.errors import InputError
 from tests.monitor.raft.wire import DATA
 
@@ -35,7 +35,7 @@ def few_rounds(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", CAPTURES)
 def test_a_built_in_codec_keeps_it(name: str) -> None:
-    codec = next(codec for codec in BUILT_IN if codec.name == name)
+    codec = next(codec for codec in load_built_in() if codec.name == name)
     assert [one for one in contract(codec, DATA / f"{CAPTURES[name]}.pcap.gz", "1") if not one.kept] == []
 
 

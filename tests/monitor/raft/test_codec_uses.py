@@ -9,8 +9,8 @@ import pytest
 from raftmon.adapters.hashicorp import codec as hashicorp
 from raftmon.adapters.zookeeper import codec as zookeeper
 from raftmon.monitor.raft.codec_contract import entry_effects, said_of_entries, said_of_rules, units_read_the_same
+from raftmon.monitor.raft.codecs.base import load_built_in
 from raftmon.monitor.raft.codecs.protobuf import Malformed
-from raftmon.monitor.raft.codecs.table import BUILT_IN
 from tests.monitor.message_rules.test_added_later import CAPTURES
 from tests.monitor.raft.wire import DATA
 
@@ -21,7 +21,9 @@ def test_a_unit_that_ends_where_messages_end_is_seen_to() -> None:
     assert units_read_the_same(hashicorp.CODEC, CAPTURE)[0]
 
 
-@pytest.mark.parametrize("codec", [codec for codec in BUILT_IN if codec.kinds_begun], ids=lambda codec: codec.name)
+@pytest.mark.parametrize(
+    "codec", [codec for codec in load_built_in() if codec.kinds_begun], ids=lambda codec: codec.name
+)
 def test_the_beginnings_of_recorded_units_tell_their_kinds(codec) -> None:
     capture = DATA / f"{CAPTURES[codec.name]}.pcap.gz"
     mistaken = replace(codec, kinds_begun=lambda start: codec.kinds_begun(start) and ["MsgVote"])

@@ -70,7 +70,7 @@ class Network:
             self.post(receiver, sender, group, f"{call}-reply", response, {})
 
     def judge(self):
-        """Return the result of Raft's rules, and the leader of each group."""
+        """Return the result of Raft's properties, and the leader of each group."""
         self.record.finish()
         with contextlib.closing(open_store(self.path)) as wire:
             leaders = {group: state["leader"] for group, state in cluster_now(wire).items()}

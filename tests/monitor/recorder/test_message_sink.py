@@ -251,6 +251,7 @@ def test_the_recorders_sink_writes_while_the_run_goes_on(tmp_path: Path) -> None
         ("kind = MsgVote and packet < 104 and size >= 50", 1),
         ("kind = MsgVote and time <= 0", 1),
         ("term != 2 and term <> 0", 0),
+        pytest.param(f"value = {'x' * 256} or value = '0x{'00' * 256}'", 0, id="as much as the recording keeps"),
         ("kind = MsgVote and channel = message and system = etcd", 2),
     ],
 )

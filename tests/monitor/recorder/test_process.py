@@ -34,7 +34,7 @@ def test_it_beats_while_it_records_and_rests_when_it_completes_its_files(tmp_pat
         time.sleep(0.01)
     recorder.finish()
     assert beats.cells[RECORDER] == 0
-    assert recorder.said["finished"]
+    assert recorder.last_report["finished"]
     beats.close()
 
 
@@ -46,6 +46,6 @@ def test_one_that_was_stopped_is_killed_and_has_not_finished(tmp_path, monkeypat
         time.sleep(0.01)
     os.kill(recorder.pid, signal.SIGSTOP)
     recorder.finish()
-    assert not recorder.said["finished"]
+    assert not recorder.last_report["finished"]
     assert recorder._process.returncode == -signal.SIGKILL
     beats.close()

@@ -38,6 +38,7 @@ ON_PACKETS = {
     "reorder 10ms": lambda: rules.reorder(10),
     "corrupt 3 bits repaired": lambda: rules.corrupt(3, repair=True),
     "rate 64kbit queue 900 burst 200": lambda: rules.rate(64, 900, 200),
+    "rate 64kbit shared burst 200": lambda: rules.rate(64, burst_bytes=200, shared=True),
     'rewrite "red" to "RED"': lambda: rules.rewrite(lambda payload: payload.replace(b"red", b"RED")),
     "mirror": rules.mirror,
     "unrecorded": rules.unrecorded,

@@ -1,4 +1,4 @@
-"""The monitor tells which rules never began or met nothing, and hides raftmon's own set-up from the user's rules."""
+"""The monitor tells which rules never began or had no effect, and hides raftmon's own set-up from the user's rules."""
 
 import pytest
 
@@ -20,7 +20,7 @@ SECOND = 10**9
 
 
 def find_unmet(*lines, is_setting_up=False):
-    """Send one packet from n1 to n2 at second 1, and return the rules that have met nothing at second 2."""
+    """Send one packet from n1 to n2 at second 1, and return the rules that have had no effect at second 2."""
     engine = RuleEngine(LINKS, "seed", 0)
     engine.clock.zero_ns = 0
     engine.clock.is_setting_up = is_setting_up

@@ -72,6 +72,10 @@ func (r *raft) seededSameTerm(m *pb.Message) bool {
 	case pb.MsgApp, pb.MsgHeartbeat:
 		return r.state == StateCandidate && bug("candidate_ignores_leader")
 	case pb.MsgTimeoutNow:
+		if r.state == StateFollower && bug("transfer_begins_with_pre_vote") {
+			r.hup(campaignPreElection)
+			return true
+		}
 		return bug("ignores_timeout_now")
 	case pb.MsgPreVoteResp:
 		if r.state == StateCandidate && !m.Reject && bug("counts_pre_vote") {
@@ -212,7 +216,8 @@ func (r *raft) seededAppend(m *pb.Message) bool {
 	}
 
 	if m.Index > log.lastIndex() {
-		return bug("accepts_gap") && acknowledge(end)
+		isAccepted := bug("accepts_gap") || len(m.Entries) == 0 && bug("accepts_empty_append")
+		return isAccepted && acknowledge(end)
 	}
 	if ownTerm, _ := log.term(m.Index); ownTerm != m.LogTerm {
 		if bug("ignores_previous_term") {

@@ -18,6 +18,7 @@ class BugSet(enum.StrEnum):
     EARLIER = "earlier"
     DEVELOPMENT = "development"
     HELD_BACK = "held-back"
+    BLIND = "blind"
 
 
 OPEN_SETS = (BugSet.DESCRIBED, BugSet.EARLIER, BugSet.DEVELOPMENT)
@@ -26,7 +27,7 @@ OPEN_SETS = (BugSet.DESCRIBED, BugSet.EARLIER, BugSet.DEVELOPMENT)
 
 @dataclass(frozen=True)
 class RealBug:
-    """A bug with the link to its ``fix``. Each edit comes with its file, as ``raft/…`` or ``server/…``.
+    """A bug with the link to its ``fix``. Each edit comes with its file, below a folder of ``MODULES``.
 
     ``first_test`` is a part of the name of the test that is expected to catch it, which runs before the others.
     """

@@ -1,4 +1,4 @@
-"""``make mutants ARGS="--real SET"``: measures sets of real bugs, and keeps the first result of the held-back one."""
+"""``make mutants ARGS="--real SET"``: measures sets of real bugs, and keeps the first result of the blind one."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ from tests.mutants.real.report import SetReport
 from tests.mutants.table import format_marker, replace_tables
 from tests.mutants.trials import Detection
 
-FIRST_MEASUREMENT = Path(__file__).with_name("held_back_first.json")
+FIRST_MEASUREMENT = Path(__file__).with_name("blind_first.json")
+UNSEEN_PAGE = Path(__file__).with_name("README.md")
 UNSEEN = "unseen"
-"""The name of the page's section for the first measurement of the held-back set."""
+"""The name of that page's section for the first measurement of the blind set."""
 _MEASURED_FOLDERS = ("adapters", "driver", "monitor", "setup")
 
 
@@ -49,9 +50,9 @@ def _choose_bugs(sets: Sequence[BugSet], names: Sequence[str]) -> dict[BugSet, l
 def _check_first_measurement(is_partial: bool, changes: str) -> None:
     """Raise InputError unless the run can be published as the share of unseen bugs."""
     if is_partial:
-        raise InputError("the held-back bugs have not been measured yet: run all of them, without names and -k")
+        raise InputError("the blind bugs have not been measured yet: run all of them, without names and -k")
     if changes:
-        raise InputError("the first measurement of the held-back bugs is kept with its commit: commit your changes")
+        raise InputError("the first measurement of the blind bugs is kept with its commit: commit your changes")
 
 
 def _print_control(control: Sequence[Outcome]) -> list[str]:
@@ -77,22 +78,20 @@ def _run_bug(measurement: RealMeasurement, bug: RealBug, control: Sequence[Outco
     return finding
 
 
+def _write_section(report: SetReport, page: Path, section: str) -> None:
+    page.write_text(replace_tables(page.read_text(), report.format_tables(only_misses=True), section))
+
+
 def _publish(report: SetReport, page: Path | None) -> None:
-    """Print a report, and write it to the page if that has its section. The first held-back one is never replaced."""
-    sections = {report.bug_set.value: report}
-    if report.bug_set is BugSet.HELD_BACK:
+    """Print a report, and write it to the page if that has its section. The first blind one is kept for good."""
+    print(f"\n{report.bug_set}\n{report.format_tables()}\n", flush=True)
+    if report.bug_set is BugSet.BLIND:
         if not FIRST_MEASUREMENT.exists():
             report.save(FIRST_MEASUREMENT)
-            print(f"This first measurement is kept for good: commit {FIRST_MEASUREMENT}")
-        first = SetReport.load(FIRST_MEASUREMENT)
-        sections = {UNSEEN: first} | ({} if report == first else sections)
-
-    print(f"\n{report.bug_set}\n{report.format_tables()}\n", flush=True)
-    if page is not None:
-        for section, shown in sections.items():
-            text = page.read_text()
-            if format_marker(section) in text:
-                page.write_text(replace_tables(text, shown.format_tables(only_misses=True), section))
+            print(f"This first measurement is kept for good: commit {FIRST_MEASUREMENT} and {UNSEEN_PAGE}")
+        _write_section(SetReport.load(FIRST_MEASUREMENT), UNSEEN_PAGE, UNSEEN)
+    if page is not None and format_marker(report.bug_set) in page.read_text():
+        _write_section(report, page, report.bug_set)
 
 
 def measure_real_bugs(arguments: argparse.Namespace, deadline_s: float) -> int:
@@ -103,10 +102,10 @@ def measure_real_bugs(arguments: argparse.Namespace, deadline_s: float) -> int:
     chosen = _choose_bugs([BugSet(name) for name in arguments.real], arguments.bugs)
     is_partial = bool(arguments.bugs or arguments.k)
     commit, changes = identify_source()
-    if BugSet.HELD_BACK in chosen and not FIRST_MEASUREMENT.exists():
+    if BugSet.BLIND in chosen and not FIRST_MEASUREMENT.exists():
         _check_first_measurement(is_partial, changes)
 
-    server = build_etcd(tuple(BugSet) if BugSet.HELD_BACK in chosen else OPEN_SETS)
+    server = build_etcd([bug_set for bug_set in BugSet if bug_set in OPEN_SETS or bug_set in chosen])
     # Outcomes of another raftmon, or of another choice of tests, are not reused.
     folder = server.with_name(f"real-{commit}-{hashlib.sha256(repr((changes, arguments.k)).encode()).hexdigest()[:8]}")
     if arguments.again:

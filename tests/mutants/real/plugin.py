@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.testing.reports import summarize
+from raftmon.driver.testing.reporting.reports import summarize
 from raftmon.driver.testing.selection import share_sandbox
 from tests.mutants.real.outcomes import FOLDER_VARIABLE, Outcome, OutcomeFolder
 

@@ -1,4 +1,4 @@
-"""The sets of real bugs are what README.md says. A failure may name bugs that are held back."""
+"""The sets of real bugs are what README.md says. A failure may name bugs that are not in the open sets."""
 
 from __future__ import annotations
 
@@ -47,5 +47,5 @@ def test_no_bug_is_in_two_sets() -> None:
     assert len({bug.name for bug in bugs} - BUGS.keys()) == len({bug.fix for bug in bugs}) == len(bugs)
 
 
-def test_the_usual_build_has_no_bug_that_is_held_back() -> None:
+def test_the_usual_build_has_no_bug_that_is_held_back_or_blind() -> None:
     assert set(list_switches(OPEN_SETS)) == BUGS.keys() | names_of(BugSet.DESCRIBED, BugSet.EARLIER, BugSet.DEVELOPMENT)

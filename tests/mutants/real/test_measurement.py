@@ -10,14 +10,18 @@ import pytest
 from raftmon.driver.testing.outcomes import Ending
 from tests.mutants import __main__ as benchmark
 from tests.mutants.real import command, report
-from tests.mutants.real.catalog import BugSet, RealBug
-from tests.mutants.real.measurement import CHECKOUT, judge
+from tests.mutants.real.catalog import OPEN_SETS, BugSet, RealBug
+from tests.mutants.real.measurement import judge
 from tests.mutants.real.outcomes import Outcome, OutcomeFolder
 from tests.mutants.trials import Detection
 
 OK, FAILED, UNKNOWN = Ending.OK, Ending.FAILED, Ending.UNKNOWN
-SECTIONS = (*BugSet, command.UNSEEN)
-BUGS = {BugSet.DESCRIBED: ["common", "rare", "remote"], BugSet.DEVELOPMENT: ["known"], BugSet.HELD_BACK: ["secret"]}
+BUGS = {
+    BugSet.DESCRIBED: ["common", "rare", "remote"],
+    BugSet.DEVELOPMENT: ["known"],
+    BugSet.HELD_BACK: ["withheld"],
+    BugSet.BLIND: ["secret"],
+}
 REACHED = {
     "a::test_one": ["common", "secret"],
     "a::test_two": ["common", "rare"],
@@ -50,7 +54,9 @@ class FakeBench:
 
     def __init__(self, folder: Path) -> None:
         self.page = folder / "page.md"
-        self.page.write_text("".join(f"<!-- written by make mutants: {name} -->\n<!-- end -->\n" for name in SECTIONS))
+        self.unseen_page = folder / "unseen.md"
+        for page, names in ((self.page, BugSet), (self.unseen_page, [command.UNSEEN])):
+            page.write_text("".join(f"<!-- written by make mutants: {name} -->\n<!-- end -->\n" for name in names))
         self.folder = folder
         self.outcomes: dict[tuple[str, str], Outcome] = {}
         self.calls: list[tuple[str, str]] = []
@@ -81,7 +87,8 @@ class FakeBench:
         return benchmark.main(["--real", bug_set, *words, "--write", str(self.page)])
 
     def read_section(self, name: str) -> str:
-        return self.page.read_text().partition(f": {name} -->")[2].partition("<!-- end")[0].strip()
+        page = self.unseen_page if name == command.UNSEEN else self.page
+        return page.read_text().partition(f": {name} -->")[2].partition("<!-- end")[0].strip()
 
     def tests_of(self, bug: str) -> list[str]:
         return [test for name, test in self.calls if name == bug]
@@ -96,6 +103,7 @@ def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeBench:
     monkeypatch.setattr(command, "build_etcd", fake.build_etcd)
     monkeypatch.setattr(command, "identify_source", lambda: fake.source)
     monkeypatch.setattr(command, "FIRST_MEASUREMENT", tmp_path / "first.json")
+    monkeypatch.setattr(command, "UNSEEN_PAGE", fake.unseen_page)
     return fake
 
 
@@ -141,7 +149,7 @@ def test_nothing_is_measured_if_most_of_the_control_fails_or_records_nothing(ben
     for test in ("a::test_two", "b::test_three"):
         bench.outcomes["", test] = Outcome(test, ending, reached)
 
-    assert bench.measure("held-back") == 1
+    assert bench.measure("blind") == 1
     assert bench.tests_of("secret") == []
     assert not command.FIRST_MEASUREMENT.exists()
 
@@ -176,35 +184,46 @@ def test_a_part_of_a_measurement_is_not_published(bench: FakeBench, words) -> No
     assert bench.read_section("described") == ""
 
 
-def test_the_held_back_bugs_run_only_if_their_set_is_named(bench: FakeBench) -> None:
+@pytest.mark.parametrize("bug_set", [BugSet.HELD_BACK, BugSet.BLIND])
+def test_a_set_that_is_not_open_is_built_and_run_only_if_it_is_named(bench: FakeBench, bug_set: BugSet) -> None:
     bench.measure("described", "--real", "development")
+    assert bench.measure("described", *BUGS[bug_set]) == 64
+    assert bench.tests_of(*BUGS[bug_set]) == []
 
-    assert bench.measure("described", "secret") == 64
-    assert bench.tests_of("secret") == []
-    assert bench.builds == [set(BugSet) - {BugSet.HELD_BACK}]
+    bench.measure(bug_set)
+    assert bench.builds == [set(OPEN_SETS), {*OPEN_SETS, bug_set}]
+
+
+def test_only_the_blind_set_gives_the_share_of_unseen_bugs(bench: FakeBench) -> None:
+    bench.measure("held-back")
+
+    assert "0 of 1 bugs" in bench.read_section("held-back")
+    assert bench.read_section("unseen") == ""
+    assert not command.FIRST_MEASUREMENT.exists()
 
 
 @pytest.mark.parametrize(("words", "changes"), [(("secret",), ""), (("-k", "one"), ""), ((), "a changed test")])
 def test_the_first_measurement_is_whole_and_of_a_commit(bench: FakeBench, words, changes) -> None:
     bench.source = ("1111", changes)
 
-    assert bench.measure("held-back", *words) == 64
+    assert bench.measure("blind", *words) == 64
     assert bench.calls == []
 
 
 def test_a_later_measurement_does_not_replace_the_share_of_unseen_bugs(bench: FakeBench) -> None:
-    assert bench.measure("held-back") == 1
+    assert bench.measure("blind") == 1
     first = command.FIRST_MEASUREMENT.read_text()
-    assert bench.read_section("held-back") == ""
+    unseen = bench.read_section("unseen")
+    assert "`blind`, `raftmon test all` caught 0 of 1" in unseen
+    assert "commit 1111" in unseen
 
     bench.source = ("2222", "")
     bench.fail("secret", "a::test_one")
-    assert bench.measure("held-back", "--again") == 0
+    assert bench.measure("blind", "--again") == 0
     assert command.FIRST_MEASUREMENT.read_text() == first
-    assert "`held-back`, `raftmon test all` caught 0 of 1" in bench.read_section("unseen")
-    assert "`held-back`, `raftmon test all` caught 1 of 1" in bench.read_section("held-back")
-    assert "commit 1111" in bench.read_section("unseen")
-    assert "commit 2222" in bench.read_section("held-back")
+    assert bench.read_section("unseen") == unseen
+    assert "`blind`, `raftmon test all` caught 1 of 1" in bench.read_section("blind")
+    assert "commit 2222" in bench.read_section("blind")
 
 
 def test_a_set_without_a_section_is_only_printed(bench: FakeBench, capsys) -> None:
@@ -215,8 +234,9 @@ def test_a_set_without_a_section_is_only_printed(bench: FakeBench, capsys) -> No
     assert bench.page.read_text() == "no section"
 
 
-def test_the_page_has_the_kept_share_of_unseen_bugs() -> None:
-    page = (CHECKOUT / "tests" / "mutants" / "real" / "README.md").read_text()
-    unseen = report.SetReport.load(command.FIRST_MEASUREMENT).format_tables(only_misses=True)
+def test_the_page_has_the_kept_share_of_unseen_bugs_or_none() -> None:
+    unseen = "The set has not been measured yet."
+    if command.FIRST_MEASUREMENT.exists():
+        unseen = report.SetReport.load(command.FIRST_MEASUREMENT).format_tables(only_misses=True)
 
-    assert f": {command.UNSEEN} -->\n{unseen}\n<!-- end -->" in page
+    assert f": {command.UNSEEN} -->\n{unseen}\n<!-- end -->" in command.UNSEEN_PAGE.read_text()

@@ -20,7 +20,7 @@ if not has_libfuse():
 
 from raftmon.setup.disks.disk import DiskBehaviour, Injector
 from raftmon.setup.disks.filesystem import DiskFilesystem
-from raftmon.setup.disks.pages import GRAVEYARD, CutShare, DirtyFile
+from raftmon.setup.disks.pages import GRAVEYARD, CutShare, DirtyFile, Disk, Loss
 from raftmon.setup.util.waiting import eventually
 
 PAGE = 4096
@@ -31,6 +31,7 @@ _STEPS = st.lists(
     st.one_of(
         st.tuples(st.just("write"), _PATHS, _SIZES, st.sampled_from([1, 20, 6000])),
         st.tuples(st.just("truncate"), _PATHS, _SIZES),
+        st.tuples(st.sampled_from(["rewrite with O_TRUNC", "rewrite with ftruncate"]), _PATHS),
         st.tuples(st.just("fsync"), _PATHS),
         st.tuples(st.just("failed fsync"), _PATHS),
         st.tuples(st.just("fsyncdir")),
@@ -132,6 +133,14 @@ def _fsync(disk, injector, path, *, works):
     disk.release(path, handle)
 
 
+def _rewrite(disk, path, data, *, by_flag):
+    handle = disk.open(path, os.O_WRONLY | (os.O_TRUNC if by_flag else 0))
+    if not by_flag:
+        disk.truncate(path, 0, handle)
+    disk.write(path, data, 0, handle)
+    disk.release(path, handle)
+
+
 def _do(disk, injector, model, step, number):
     kind, *rest = step
     path = rest[0] if rest else None
@@ -151,6 +160,11 @@ def _do(disk, injector, model, step, number):
     elif kind == "truncate":
         disk.truncate(path, rest[1])
         model.of(path).truncate(rest[1])
+        model.close(path)
+    elif kind.startswith("rewrite"):
+        _rewrite(disk, path, b"%d" % number, by_flag=kind.endswith("O_TRUNC"))
+        model.of(path).truncate(0)
+        model.of(path).write(0, b"%d" % number)
         model.close(path)
     elif kind in ("fsync", "failed fsync"):
         _fsync(disk, injector, path, works=kind == "fsync")
@@ -412,6 +426,16 @@ def test_a_file_renamed_over_another_is_whole_once_anything_is_committed(tmp_pat
     assert _contents(tmp_path) == {"/state": b"new", "/log": b"1"}
 
 
+@pytest.mark.parametrize("by_flag", [True, False], ids=["O_TRUNC", "ftruncate"])
+def test_a_file_that_was_emptied_and_rewritten_is_whole_once_anything_is_committed(tmp_path, by_flag):
+    disk, _ = _disk(tmp_path)
+    _written(disk, "/state", b"longer", sync=False)
+    _rewrite(disk, "/state", b"new", by_flag=by_flag)
+    _written(disk, "/log", b"1", sync=False)
+    disk.cut(CutShare(), Random(0))
+    assert _contents(tmp_path) == {"/state": b"new", "/log": b"1"}
+
+
 @pytest.mark.parametrize(("flags", "expected"), [(os.O_DSYNC, b"new"), (os.O_SYNC, b"new"), (0, b"old")])
 def test_a_write_under_dsync_is_durable_without_a_sync_by_the_kernel(tmp_path, flags, expected):
     """dqlite writes its log by asynchronous direct I/O, after which the kernel sends no sync."""
@@ -463,3 +487,64 @@ def test_a_cut_lets_a_write_finish_that_has_begun(tmp_path, monkeypatch):
     assert not write.is_alive()
     cut.join()
     assert os.fstat(second).st_size == 0
+
+
+def _cut_four_pages(how, seed):
+    record = DirtyFile(4 * PAGE)
+    record.writing(0, 4 * PAGE, lambda _at, length: b"o" * length)
+    restored = record.cut(lambda _at, length: b"n" * length, how, Random(seed))
+    return b"".join(content for _, content in restored.writes)
+
+
+def test_a_cut_can_lose_only_the_first_page():
+    assert _cut_four_pages(CutShare(loss=Loss.FIRST), 0) == b"o" * PAGE + b"n" * 3 * PAGE
+
+
+def test_a_cut_can_lose_everything_from_a_sector_on():
+    contents = {_cut_four_pages(CutShare(loss=Loss.TAIL), seed) for seed in range(300)}
+
+    assert contents == {(b"n" * kept).ljust(4 * PAGE, b"o") for kept in range(0, 3 * PAGE + 1, 512)}
+
+
+@pytest.mark.parametrize(
+    ("kind", "synced_folder", "contents"),
+    [
+        (Disk.EXT4, "/", {"/d/db": b"new", "/d/log": b"1"}),
+        (Disk.RENAMES, "/", {"/d/db": b"old", "/d/db.tmp": b"new", "/d/gone": b"x", "/d/log": b"1"}),
+        (Disk.POSIX, "/", {"/d/db": b"old", "/d/gone": b"x"}),
+        *((kind, "/d", {"/d/db": b"new", "/d/log": b"1"}) for kind in Disk),
+        (Disk.POSIX, None, {"/d/db": b"new", "/d/log": b"1"}),
+    ],
+)
+def test_a_weak_disk_keeps_names_only_in_a_synced_folder(tmp_path, kind, synced_folder, contents):
+    disk, _ = _disk(tmp_path)
+    disk.mkdir("/d", 0o700)
+    _written(disk, "/d/db", b"old", sync=False)
+    _written(disk, "/d/gone", b"x", sync=False)
+    disk.settle()
+    _written(disk, "/d/db.tmp", b"new", sync=False)
+    disk.rename("/d/db.tmp", "/d/db")
+    disk.unlink("/d/gone")
+    _written(disk, "/d/log", b"1", sync=False)
+    if synced_folder is None:
+        disk.settle()
+    else:
+        disk.fsyncdir(synced_folder, 0, 0)
+
+    disk.cut(CutShare(disk=kind), Random(0))
+
+    assert _contents(tmp_path) == contents
+    assert not list((tmp_path / GRAVEYARD).iterdir())
+
+
+def test_a_call_on_a_file_that_was_replaced_and_closed_since_its_lookup_is_to_be_repeated(tmp_path):
+    disk, _ = _disk(tmp_path)
+    _written(disk, "/db", b"old")
+    with pytest.raises(FileNotFoundError):  # libfuse needs this answer to choose the name
+        disk.getattr("/.fuse_hidden1")
+    disk.rename("/db", "/.fuse_hidden1")
+    assert disk.getattr("/.fuse_hidden1")["st_size"] == 3
+
+    disk.unlink("/.fuse_hidden1")
+    with pytest.raises(OSError, match="Stale"):
+        disk.open("/.fuse_hidden1", os.O_RDONLY)

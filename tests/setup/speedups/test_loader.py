@@ -21,8 +21,8 @@ NAME = "raftmon.monitor.packets._small"
 @pytest.fixture
 def small(tmp_path, monkeypatch):
     """One small twin, and a cache of its own."""
-    source = tmp_path / "_small.pyx"
-    source.write_text("def answer():\n    cdef int one = 41\n    return one + 1\n")
+    source = tmp_path / "small.py"
+    source.write_text("def answer():\n    one = 41\n    return one + 1\n")
     monkeypatch.setenv("RAFTMON_CACHE", str(tmp_path / "cache"))
     monkeypatch.delenv("RAFTMON_INTERPRETED", raising=False)
     monkeypatch.setattr(loader, "TWINS", (NAME,))
@@ -43,20 +43,20 @@ def small(tmp_path, monkeypatch):
 def test_what_was_compiled_is_taken_until_its_source_changes(small, monkeypatch):
     assert loader.twin(NAME) is None
     assert loader.missing() == [NAME]
-    said = []
-    compiler.compile_missing(said.append)
-    assert said == [f"compiling {NAME} (1 of 1)"]
+    messages = []
+    compiler.compile_missing(messages.append)
+    assert messages == [f"compiling {NAME} (1 of 1)"]
     loader.twin.cache_clear()
     assert loader.twin(NAME).answer() == 42
-    compiler.compile_missing(said.append)
-    assert len(said) == 1
+    compiler.compile_missing(messages.append)
+    assert len(messages) == 1
     monkeypatch.setenv("RAFTMON_INTERPRETED", "1")
     assert not loader.is_built(NAME)
     monkeypatch.delenv("RAFTMON_INTERPRETED")
     small.write_text("def answer():\n    return 43\n")
     loader.file_name.cache_clear()
     assert loader.missing() == [NAME]
-    compiler.compile_missing(said.append)
+    compiler.compile_missing(messages.append)
     assert loader.missing() == []
     builds = [path for path in loader.folder().iterdir() if path.name.startswith("_small")]
     assert len(builds) == 2, "another release that shares the cache still needs the first"
@@ -102,11 +102,11 @@ def test_the_background_compiles_only_on_order_and_keeps_its_failure(small, monk
     assert loader.missing() == [NAME]
     monkeypatch.setenv("CC", "false")
     run_with("compile")
-    assert "false ended with 1" in compiler.find_obstacle()
+    assert "false ended with 1" in compiler.find_blocker()
     monkeypatch.delenv("CC")
     run_with("compile")
     assert loader.missing() == []
-    assert compiler.find_obstacle() == ""
+    assert compiler.find_blocker() == ""
 
 
 @pytest.fixture

@@ -51,7 +51,7 @@ def test_a_node_whose_votes_are_lost_wins_none_of_five_elections(cluster, monito
 
     # Two candidates of one term may refuse each other in silence: enough votes must have been lost, too.
     enough = lambda: elections() >= ELECTIONS and votes_lost() >= ELECTIONS  # noqa: E731
-    eventually(enough, f"{loser} standing, and losing votes, {ELECTIONS} times", 120.0)
+    eventually(enough, f"{loser} campaigning, and losing votes, {ELECTIONS} times", 120.0)
     until_ns, hits = time.monotonic_ns(), votes_lost()
     won = asked(
         cluster,

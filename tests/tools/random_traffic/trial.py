@@ -8,12 +8,12 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftmon.driver.analysis.captures.verdict import check_captures
 from raftmon.driver.checkers.base import combine
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.tools.captures.verdict import check_captures
 from raftmon.monitor.packets.capture_reader import read_capture
-from tests.driver.analysis.captures.made_captures import write_capture
+from tests.driver.tools.captures.made_captures import write_capture
 from tests.support.command_line import raftmon
 from tests.support.results import read_results
 from tests.tools.random_traffic.client import PLANTS

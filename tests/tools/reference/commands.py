@@ -6,13 +6,12 @@ It does not use argparse's own layout, which differs between versions of Python.
 from __future__ import annotations
 
 import argparse
-import re
 import textwrap
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from importlib import import_module
 
-from raftmon.driver.cli.commands import COMMANDS, GROUPS, command_module
+from raftmon.driver.cli.commands import COMMANDS, command_module
 from tests.tools.reference.markdown import format_code, format_names, format_prose, format_table
 
 Row = tuple[str, str]
@@ -24,25 +23,21 @@ _MIN_COMMANDS = 3
 """An option is *common* if this many commands describe it in the same words."""
 _COMMON = "[the common options](#common-options)"
 _DEFAULT_TITLES = ("positional arguments", "options")
-WITH_OPTIONS = (*GROUPS[0].commands, *GROUPS[1].commands, "check")
-"""The commands that run and read a cluster. The others get only their purpose and exit status."""
+WITH_OPTIONS = ("run", "test", "ctl", "explain", "timeline", "messages", "check")
+"""The commands of the three jobs. The others are only named."""
 
 
 def describe_commands() -> Iterator[str]:
     """Yield the paragraphs of the page on commands."""
     yield "# Commands and their options"
-    yield (
-        "This page has the options of the commands that run a cluster, read a run or check a history. "
-        "`raftmon COMMAND --help` has the options of every command, and more examples."
-    )
+    yield "This page has the options of the main commands. `raftmon COMMAND --help` also has more examples."
 
-    yield "\n".join(f"- To {group.purpose}: " + ", ".join(map(_link_command, group.commands)) for group in GROUPS)
+    yield ", ".join(f"[{name}](#raftmon-{name})" for name in WITH_OPTIONS) + ", [other commands](#other-commands)"
 
-    parsers = {name: import_module(command_module(name)).parser() for name in COMMANDS}
-    common = _find_common_options(parsers[name] for name in WITH_OPTIONS)
+    parsers = {name: import_module(command_module(name)).parser() for name in WITH_OPTIONS}
+    common = _find_common_options(parsers.values())
     described: dict[str, set[Row]] = {}
-    for name in WITH_OPTIONS:
-        parser = parsers[name]
+    for name, parser in parsers.items():
         options = _list_options(parser)
         shared = _find_shared_options([row for row in options if row not in common], described)
         shared[_COMMON] = [row for row in options if row in common]
@@ -53,21 +48,8 @@ def describe_commands() -> Iterator[str]:
     yield _format_rows("option", common)
 
     yield "## Other commands"
-    yield "For their options, run `raftmon COMMAND --help`."
-    rows = [_summarize_command(parser) for name, parser in parsers.items() if name not in WITH_OPTIONS]
-    yield format_table(("command", "what it does", "exit status"), rows)
-
-
-def _link_command(name: str) -> str:
-    return f"[{name}](#raftmon-{name})" if name in WITH_OPTIONS else f"[{name}](#other-commands)"
-
-
-def _summarize_command(parser: argparse.ArgumentParser) -> tuple[str, str, str]:
-    """Return a command's name, the first sentence of its help, and its exit statuses if the help has them."""
-    description = parser.description or ""
-    purpose = re.split(r"(?<=\.)\s", description)[0]
-    statuses = description.partition("Exit status: ")[2].partition("\n")[0]
-    return f"`{parser.prog}`", purpose, statuses
+    others = ", ".join(f"`{name}`" for name in COMMANDS if name not in WITH_OPTIONS)
+    yield f"`raftmon --help` says what these do, and `raftmon COMMAND --help` has their options: {others}."
 
 
 def describe_command(parser: argparse.ArgumentParser, shared: Mapping[str, Sequence[Row]]) -> Iterator[str]:

@@ -7,19 +7,17 @@ from functools import partial
 from pathlib import Path
 
 from tests.tools.reference import commands, python_names, registries, systems
-from tests.tools.reference.python_layout import ON_SHARED_PAGE
+from tests.tools.reference.outline import OUTLINES
 
 FOLDER = Path(__file__).parents[3] / "docs" / "reference"
 _NOTICE = "<!-- `make docs` generates this page. -->"
-_WITH_OWN_PAGE = [module for module in python_names.PUBLIC_MODULES if module not in ON_SHARED_PAGE]
 
 PAGES: dict[str, Callable[[], Iterator[str]]] = {
     "commands.md": commands.describe_commands,
     "systems.md": systems.describe_systems,
     "faults.md": registries.describe_faults,
     "workloads.md": registries.describe_workloads,
-    **{python_names.name_page(module): partial(python_names.describe_module, module) for module in _WITH_OWN_PAGE},
-    python_names.SHARED_PAGE: python_names.describe_other_modules,
+    **{page: partial(python_names.describe_page, page) for page in OUTLINES},
 }
 """By file name, the function that yields the page's paragraphs."""
 

@@ -16,6 +16,7 @@ from tests.tools.reference.markdown import format_code, format_names, format_pro
 _REST_IS_GENERATED = "<!-- `make docs` writes the rest. -->"
 _MIN_USES = 3
 """An option is explained above the table if this many faults or workloads share it."""
+_CYCLE_SUFFIXES = ("-process", "-realtime")
 _WORKLOAD_NOTES = Path(__file__).with_name("workload_notes.md")
 _CHECKED = {
     "register": "the registers are linearizable",
@@ -79,14 +80,19 @@ def write_checkers(page: str) -> str:
 
 def _describe_checkers() -> Iterator[str]:
     yield "## All checkers"
-    yield "`raftmon list checkers` prints this table. An option follows the name, as in `--checker queue:order=any`."
+    yield (
+        "Besides `linearizable-MODEL`, there are these checkers. "
+        "An option follows the name, as in `--checker queue:order=any`. "
+        "`raftmon check --list` prints the functions that each checker understands."
+    )
 
     rows = []
     for name, kind in sorted(CHECKERS.items()):
-        functions = format_names(sorted([*(kind.functions or ()), *kind.aliases]))
+        if name.startswith("linearizable-"):  # the written part names them
+            continue
         options = [_describe_checker_option(option, meaning) for option, meaning in kind.options.items()]
-        rows.append((f"`{name}`", kind.summary, functions, "\n".join(options)))
-    yield format_table(("checker", "what it checks", "functions that it understands", "options"), rows)
+        rows.append((f"`{name}`", kind.summary, "\n".join(options)))
+    yield format_table(("checker", "what it checks", "options"), rows)
 
 
 def _describe_checker_option(option: str, meaning: str) -> str:
@@ -96,21 +102,25 @@ def _describe_checker_option(option: str, meaning: str) -> str:
 
 
 def _describe_anomalies() -> Iterator[str]:
-    """Yield a list per checker. The texts are those of the checkers' test histories."""
+    """Yield the anomalies of transactions with their meanings, and the names of the others.
+
+    The texts are those of the checkers' test histories.
+    """
     yield "## Anomalies"
     yield (
-        "These names appear in the checkers' findings. The transaction anomalies are from Adya "
-        "(1999) and Elle. Most of those listed for lists also occur on registers. The suffix `-process` means that a "
-        "cycle also depends on the order of one process's transactions, and `-realtime` that it depends on real time."
+        "The anomalies of transactions are from Adya (1999) and Elle. Most of them occur on lists and on registers. "
+        "The suffix `-process` means that a cycle also depends on the order of one process's transactions, and "
+        "`-realtime` that it depends on real time."
     )
 
-    for title, _, examples in GROUPS:
-        yield f"### {title}"
-        yield "\n".join(
-            f"- `{example.title}`: {format_prose(example.text)}"
-            for example in examples
-            if not example.facts.get("quiet") and not example.title.endswith(("-process", "-realtime"))
-        )
+    transactions, *others = (
+        (title, [one for one in examples if not one.facts.get("quiet") and not one.title.endswith(_CYCLE_SUFFIXES)])
+        for title, _, examples in GROUPS
+    )
+    yield "\n".join(f"- `{example.title}`: {format_prose(example.text)}" for example in transactions[1])
+    yield "The other checkers describe each finding in its message. It has one of these names:"
+    rows = [(title, format_names(example.title for example in examples)) for title, examples in others]
+    yield format_table(("in", "anomalies"), rows)
 
 
 def describe_workloads() -> Iterator[str]:

@@ -10,7 +10,7 @@ from raftmon.adapters import capabilities
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import SYSTEMS, has_registers, system
-from raftmon.driver.search.api.spec_loader import find_api
+from raftmon.driver.tools.search.api.spec_loader import find_api
 from raftmon.driver.workloads.registry import WORKLOADS, check_needs, workload
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import codec_of

@@ -31,8 +31,8 @@ from tests.tools.soak_verdicts.plans import draw_election_plan, draw_incident_pl
 from tests.tools.soak_verdicts.trial import CHECKS, Failure, Trial, try_plan
 
 ROOT = Path(__file__).parents[3]
-_MOST_UNKNOWN = 0.02
-_FEWEST_FOR_A_SHARE = 100
+_MAX_UNKNOWN = 0.02
+_MIN_RUNS_FOR_A_SHARE = 100
 
 
 def parse_arguments(words: Sequence[str] | None) -> argparse.Namespace:
@@ -185,7 +185,7 @@ def main(words: Sequence[str] | None = None) -> int:
     if len(trials) < len(seeds):
         print(f"{len(seeds) - len(trials)} seeds have not run yet")
     unknown = sum(trial.verdict == "unknown" for trial in trials)
-    is_often_unknown = len(trials) >= _FEWEST_FOR_A_SHARE and unknown >= _MOST_UNKNOWN * len(trials)
+    is_often_unknown = len(trials) >= _MIN_RUNS_FOR_A_SHARE and unknown >= _MAX_UNKNOWN * len(trials)
     return int(is_often_unknown or any(trial.failures for trial in trials))
 
 

@@ -37,7 +37,7 @@ from tests.tools.soak_verdicts.registry_pairs import draw_pair, judge_pair
 from tests.tools.soak_verdicts.trial import Failure, Trial
 
 Row = dict[str, Any]
-LEAST_S = 0.5
+MIN_LENGTH_S = 0.5
 _FIRST_OF_REGISTRY = 12000
 _SEEN = "seen.json"
 _SHORT_MS, _LONG_MS = 1000, 4000  # etcd draws its timeout from one to two times the setting
@@ -76,7 +76,7 @@ class Seen(NamedTuple):
     def list_phases(self, *nodes: str | None) -> list[Row]:
         """Return the phases that are long enough to compare, of all incidents or of those of some nodes."""
         incidents = (each for each in self.results["incidents"] if not nodes or each["node"] in nodes)
-        return [phase for each in incidents for phase in each["phases"] if phase["ms"] >= 1000 * LEAST_S]
+        return [phase for each in incidents for phase in each["phases"] if phase["ms"] >= 1000 * MIN_LENGTH_S]
 
 
 class Comparison(NamedTuple):
@@ -146,7 +146,7 @@ def check_cuts(seen: dict[str, Seen], node: str, stop_s: float) -> Iterator[Mist
         killed_s = (faults["kill-leader"]["start_ns"] - run.results["began_ns"]) / 1e9
         for phase in run.list_phases():
             is_of_cut = set(phase["causes"]) - {"kill-leader"}
-            if is_of_cut and phase["kind"] in ("fault", "no-quorum") and phase["end_s"] > ended_s + LEAST_S:
+            if is_of_cut and phase["kind"] in ("fault", "no-quorum") and phase["end_s"] > ended_s + MIN_LENGTH_S:
                 yield Mistake("a cut has a phase after its end", f"{name}: {phase['text']}")
             elif is_of_cut and phase["kind"] != "backoff" and phase["start_s"] > killed_s:
                 yield Mistake("a cut that is over is blamed for a kill", f"{name}: {phase['text']}")
@@ -206,7 +206,7 @@ def check_timeouts(seen: dict[str, Seen]) -> Iterator[Mistake]:
     for name, run in seen.items():
         for phase in run.list_phases(None):
             lengths_ms[name]["timers" if phase["kind"] in _OF_TIMERS else phase["kind"]] += phase["ms"]
-    if lengths_ms["long"]["timers"] < _LONG_MS - 1000 * LEAST_S:
+    if lengths_ms["long"]["timers"] < _LONG_MS - 1000 * MIN_LENGTH_S:
         yield Mistake("a long election timeout has no such phase", str(lengths_ms))
     for kind, growth_ms in (lengths_ms["long"] - lengths_ms["short"]).items():
         if kind not in ("timers", *_OF_CLIENTS) and growth_ms > (_LONG_MS - _SHORT_MS) / 2:
@@ -228,7 +228,7 @@ def check_freeze(seen: dict[str, Seen]) -> Iterator[Mistake]:
     start_s, stop_s = frozen.steps_s["freeze"], frozen.steps_s["thaw"]
 
     def is_frozen(row: Row) -> bool:
-        return bool(min(row["end_s"], stop_s) - max(row["start_s"], start_s) >= LEAST_S)
+        return bool(min(row["end_s"], stop_s) - max(row["start_s"], start_s) >= MIN_LENGTH_S)
 
     for finding in filter(is_frozen, frozen.diagnosis["findings"]):
         yield Mistake("a freeze has a finding", finding["symptom"])

@@ -142,6 +142,7 @@ OTHER_SYSTEMS = {
     "redis": 1.0, "dqlite": 3.0, "galera": 1.0, "zookeeper": 2.0, "antietcd": 1.0,
 }  # fmt: skip
 """The shortest election timeout of each, in seconds."""
+WITH_FIXED_MEMBERS = ("consul", "rabbitmq", "redis", "galera", "antietcd")
 REDIRECTING = "examples/my-raft/my-raft.toml"
 """Its followers send their clients to the leader."""
 SERIES = 1000
@@ -289,7 +290,8 @@ def draw_plan(seed: int) -> Plan:
     drawn_rules = [_draw_rule(rules, *pair, nodes, duration_s) for pair in zip(names, chosen_rules, strict=True)]
 
     members, python = Random(f"{seed}/members"), Random(f"{seed}/python")
-    if duration_s >= 10 and members.random() < 0.12:  # etcd refuses a change in its first 5 s
+    can_change = server not in WITH_FIXED_MEMBERS and duration_s >= 10  # etcd refuses a change in its first 5 s
+    if can_change and members.random() < 0.12:
         drawn_faults.append(_draw_fault(members, members.choice(MEMBER_FAULTS), nodes, duration_s))
     if python.random() < 0.1:
         drawn_rules.append(_draw_python_rule(python, python.choice(usable(PYTHON_RULES)), nodes, duration_s))

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
+
+from raftmon.monitor.rules.node_signals import start_ticks
 
 MONITOR = "monitor"
 """The monitor is watched like a node, under this name."""
@@ -30,23 +33,29 @@ class Stretch(NamedTuple):
 
 
 class ProcessWatcher:
-    """Finds the nodes among the descendants of a process: a node's standard output is its log."""
+    """Finds the nodes among the descendants of a process: a node's standard output is its log.
+
+    A server's helpers inherit that log, and may outlive it for a moment, as Erlang's do. They are older than its end.
+    """
 
     def __init__(self, root_pid: int) -> None:
         self.stretches: list[Stretch] = []
         self._root_pid = root_pid
         self._nodes: dict[int, str] = {}
         self._latest: dict[int, int] = {}  # for each pid, its position in ``stretches``
+        self._seen_ticks: dict[str, int] = {}  # for each node, a time at which it had a process, as ``start_ticks``
 
     def look(self) -> None:
         """Note the state of every node that has a process."""
         self._nodes.update(self._find_new_nodes(self._root_pid))
         for pid, node in list(self._nodes.items()):
             before_ns = time.monotonic_ns()
+            before_ticks = int(time.clock_gettime(time.CLOCK_BOOTTIME) * os.sysconf("SC_CLK_TCK"))
             state = _read_state(pid)
             if state in "ZX":
                 del self._nodes[pid]
                 continue
+            self._seen_ticks[node] = before_ticks
             position = self._latest.get(pid)
             if position is not None and self.stretches[position].is_stopped == (state == "T"):
                 self.stretches[position] = self.stretches[position]._replace(last_ns=before_ns)
@@ -61,7 +70,9 @@ class ProcessWatcher:
                 continue
             with contextlib.suppress(OSError):
                 if log := _LOG.search(str(Path(f"/proc/{pid}/fd/1").readlink())):
-                    yield pid, log[1] or MONITOR
+                    node = log[1] or MONITOR
+                    if start_ticks(pid) >= self._seen_ticks.get(node, 0):
+                        yield pid, node
                     continue
             yield from self._find_new_nodes(pid)
 

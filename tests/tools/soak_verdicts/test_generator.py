@@ -2,6 +2,10 @@
 
 import json
 
+import pytest
+
+from raftmon.adapters.capabilities import Members
+from raftmon.adapters.registry import system
 from tests.tools.soak_verdicts import __main__ as soak
 from tests.tools.soak_verdicts.plans import (
     ETCD_RELEASES,
@@ -10,6 +14,7 @@ from tests.tools.soak_verdicts.plans import (
     NULL_KEYS,
     OTHER_SYSTEMS,
     RULES,
+    WITH_FIXED_MEMBERS,
     Plan,
     draw_plan,
 )
@@ -30,6 +35,13 @@ def test_five_hundred_seeds_draw_every_server_and_effect_and_other_systems_in_a_
     assert drawn == {template.effect for template in (*FAULTS, *MEMBER_FAULTS, *RULES)}
     assert {rule.function for plan in PLANS for rule in plan.rules} == {"", "packet", "message"}
     assert NULL_KEYS in {plan.workload for plan in PLANS}
+
+
+@pytest.mark.slow
+def test_no_change_of_members_is_drawn_for_a_system_that_cannot_make_one():
+    assert set(WITH_FIXED_MEMBERS) == {name for name in OTHER_SYSTEMS if not isinstance(system(name), Members)}
+    plan = draw_plan(15024)
+    assert (plan.server, [fault.name for fault in plan.faults]) == ("redis", ["deaf", "chain"])
 
 
 def test_a_series_begins_with_the_default_run_of_each_system():

@@ -59,11 +59,11 @@ def test_an_operation_that_fails_accuses_no_server():
     assert (verdict, [failure.check for failure in failures], remark) == ("unknown", ["proof"], "refused")
 
 
-@pytest.mark.parametrize(("fixed_in", "is_excused"), [(["2.11.0"], True), (["2.10.23"], False), (None, False)])
-def test_only_a_known_bug_of_that_release_excuses_an_invalid_run(fixed_in, is_excused):
+@pytest.mark.parametrize(("fixed_in", "is_exempt"), [(["2.11.0"], True), (["2.10.23"], False), (None, False)])
+def test_only_a_known_bug_of_that_release_excuses_an_invalid_run(fixed_in, is_exempt):
     bugs = [{"name": "nats-two-votes", "fixed_in": fixed_in}] if fixed_in else []
     verdict, failures, remark = execution.judge(PLAN, VIOLATION | {"explanations": [{"known_bugs": bugs}]}, PROOFS)
-    assert (verdict, not failures) == ("invalid", is_excused)
+    assert (verdict, not failures) == ("invalid", is_exempt)
     assert "two votes" in remark
 
 

@@ -77,6 +77,10 @@ function describeOmission(table) {
   return table.count > table.length ? ` (${(table.count - table.length).toLocaleString("en")} more are left out)` : "";
 }
 
+function describeUndecided(table) {
+  return table.undecided ? `. ${formatCount(table.undecided, "message")} may match too: only the packets could tell` : "";
+}
+
 class Inspector {
   /** `onChange` is called when other messages come into view, or another subject is selected. */
   constructor(onChange) {
@@ -142,7 +146,7 @@ class Inspector {
     diagram.scrollTo(period ? diagram.findTime(period.from) : 0);
 
     const share = positions.length < table.length ? `${positions.length.toLocaleString("en")} of ` : "";
-    byId("count").textContent = share + formatCount(table.length, "message") + describeOmission(table);
+    byId("count").textContent = share + formatCount(table.length, "message") + describeOmission(table) + describeUndecided(table);
     diagram.body.dataset.empty = table.length || table.where ? "No message matches the filter." : "No messages were decoded.";
   }
 

@@ -24,7 +24,7 @@ async function unpackTable(blocks) {
 
 /** Messages in the order of the recording. They are stored by column, and addressed by their position. */
 class MessageTable {
-  constructor(columns = {}, entries = {}, runs = {}, { count = 0, where = "", is_excerpt: isExcerpt = false } = {}) {
+  constructor(columns = {}, entries = {}, runs = {}, { count = 0, where = "", is_excerpt: isExcerpt = false, undecided = 0 } = {}) {
     this.columns = { id: [], microseconds: [], kind: [], source: [], target: [], ...columns };
     this.entries = { entry: [], key: [], ...entries };
     this.runs = { message: [], ...runs };
@@ -32,6 +32,7 @@ class MessageTable {
     this.count = count; // includes those that the page has no room for
     this.where = where;
     this.isExcerpt = isExcerpt; // of a live run, whose other messages are not counted
+    this.undecided = undecided; // further messages, which may match the filter
   }
 
   static async unpack(packed) {

@@ -14,13 +14,14 @@ import pytest
 
 from raftmon.adapters.base import Definite
 from raftmon.adapters.capabilities import Backups, Inspect
-from raftmon.adapters.hooks import hooks, leave_backup_out, why_not_survived
+from raftmon.adapters.hooks import leave_backup_out, why_not_survived
 from raftmon.adapters.polling import why_not_yet
 from raftmon.adapters.raft_traits import with_defaults, with_early_snapshots, with_required_flags
-from raftmon.driver.run.cluster.options import spoken_codec
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import (
+from raftmon.driver.testing.bounds.catch_up import CatchUp
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
+from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
+from raftmon.driver.testing.server_features.features import (
     FEATURES,
     REQUEST_S,
     Feature,
@@ -31,20 +32,11 @@ from raftmon.driver.testing.features import (
     make_judge,
     scale_limit_s,
 )
-from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
-from raftmon.driver.testing.steering.network import why_not_steerable
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host
 
 _HAND_OVER_S = 30.0
 _NO_EVENT = "without any event"
-
-
-def lacks_message_rules(adapter) -> str | None:
-    """Return why rules cannot drop single messages of a system, or None."""
-    if hooks(adapter).peers_use_tls:
-        return "the nodes' messages are encrypted"
-    return why_not_steerable(spoken_codec(adapter, ()))
 
 
 def mark_event(
@@ -213,6 +205,9 @@ def _run_stages(crossing: Crossing, stages: Sequence[Callable[[Crossing], Occurr
         occurrence = stage(crossing)
         descriptions.append(occurrence.description)
         judge.occasion = f"after {', then '.join(descriptions)}"
-        crossing.await_serving(crossing.cluster.nodes)
+        catch_up = CatchUp(crossing.cluster, crossing.cluster.nodes)
+        with catch_up.measuring():
+            crossing.await_serving(crossing.cluster.nodes)
         feature.check(occurrence)
+        catch_up.judge()  # a wrong answer says more
     return f"{feature.conclude(occurrence)}; {', '.join(dict.fromkeys(descriptions))}"

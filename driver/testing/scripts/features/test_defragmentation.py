@@ -2,17 +2,14 @@
 
 from functools import partial
 
-from raftmon.adapters.capabilities import Defragment, Snapshot
+from raftmon.adapters.capabilities import Snapshot
 from raftmon.adapters.hooks import CRASH
 from raftmon.driver.analysis.anomalies.known_bugs import Precondition
-from raftmon.driver.testing.features import Occurrence, await_response, sending_once
+from raftmon.driver.testing.events.catalog import lacks_defragmentation
 from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
+from raftmon.driver.testing.server_features.features import Occurrence, await_response, sending_once
 
 DEFRAGMENT_S = 30.0
-
-
-def lacks_defragmentation(adapter):
-    return None if isinstance(adapter, Defragment) else "the adapter cannot defragment a node (capability Defragment)"
 
 
 pytestmark = mark_event("defragmentation", lacks_defragmentation, survives=[CRASH])

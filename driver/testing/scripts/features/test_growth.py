@@ -5,7 +5,7 @@ import pytest
 from raftmon.driver.run.cluster.members import VOTER, read_roles
 from raftmon.driver.run.faults.base import Unavailable
 from raftmon.driver.run.faults.membership import MemberChanges
-from raftmon.driver.testing.features import REQUEST_S, await_result, features_of, lacks_features
+from raftmon.driver.testing.server_features.features import REQUEST_S, await_result, features_of, lacks_features
 from raftmon.testing import NotSetUp, RuleBroken, note
 
 

@@ -3,8 +3,8 @@
 import time
 
 from raftmon.adapters.capabilities import MoveLeader
-from raftmon.driver.testing.features import Occurrence
 from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
+from raftmon.driver.testing.server_features.features import Occurrence
 
 
 def lacks_transfer(adapter):

@@ -2,8 +2,8 @@
 
 from concurrent.futures import ThreadPoolExecutor, wait
 
-from raftmon.driver.testing.features import Occurrence
-from raftmon.driver.testing.scripts.features.crossing import cross, lacks_message_rules, mark_event
+from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
+from raftmon.driver.testing.server_features.features import Occurrence, lacks_message_rules
 from raftmon.testing import NotSetUp
 
 UNSETTLED_S = 1.0

@@ -1,7 +1,7 @@
 """A node is stopped while the others go on, and continues with outdated state and overdue timers."""
 
-from raftmon.driver.testing.features import Occurrence
 from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
+from raftmon.driver.testing.server_features.features import Occurrence
 
 pytestmark = mark_event("pause")
 

@@ -6,8 +6,8 @@ The cluster has one node, so that the large entries are stored once, and no othe
 import pytest
 
 from raftmon.adapters.hooks import CRASH_OF_MOST
-from raftmon.driver.testing.features import Occurrence, await_result, features_of, sending_once
 from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
+from raftmon.driver.testing.server_features.features import Occurrence, await_result, features_of, sending_once
 from raftmon.testing import NotSetUp
 
 

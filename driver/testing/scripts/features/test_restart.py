@@ -1,8 +1,8 @@
 """A node starts from its own files: after a crash, and after an orderly stop."""
 
 from raftmon.adapters.hooks import CRASH
-from raftmon.driver.testing.features import Occurrence
 from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
+from raftmon.driver.testing.server_features.features import Occurrence
 
 pytestmark = mark_event("restart", survives=[CRASH])
 

@@ -9,9 +9,9 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Leader
 from raftmon.driver.analysis.anomalies.known_bugs import Precondition
 from raftmon.driver.run.cluster.members import read_roles
-from raftmon.driver.testing.anomalies import Anomaly
-from raftmon.driver.testing.features import REQUEST_S, await_result
+from raftmon.driver.testing.fixtures.anomalies import Anomaly
 from raftmon.driver.testing.scripts.features.crossing import Crossing, mark_event
+from raftmon.driver.testing.server_features.features import REQUEST_S, await_result
 from raftmon.setup.disks import disk
 from raftmon.testing import NotSetUp, note
 

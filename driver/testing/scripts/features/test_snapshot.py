@@ -2,8 +2,13 @@
 
 from raftmon.adapters.hooks import CRASH
 from raftmon.adapters.raft_traits import lacks_snapshots, traits_of
-from raftmon.driver.testing.features import Occurrence, await_result, pad_past_kept_entries
-from raftmon.driver.testing.scripts.features.crossing import cross, lacks_message_rules, mark_event
+from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
+from raftmon.driver.testing.server_features.features import (
+    Occurrence,
+    await_result,
+    lacks_message_rules,
+    pad_past_kept_entries,
+)
 from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.util.waiting import until

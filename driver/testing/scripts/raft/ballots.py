@@ -8,6 +8,7 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass
 
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.situations import replicate_to, stand_in_one_term
 from raftmon.driver.testing.steering.conditions import (
@@ -19,7 +20,6 @@ from raftmon.driver.testing.steering.conditions import (
     votes,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 
 _TERMS_AHEAD = 4
 _ATTEMPTS = 5
@@ -102,7 +102,7 @@ def _require_shared_terms(raft: TestRaft) -> None:
 
 
 def choose_later_term(raft: TestRaft, behind: str) -> int:
-    """Commit a write that the follower ``behind`` lacks, and let all nodes stand.
+    """Commit a write that the follower ``behind`` lacks, and let all nodes campaign.
 
     Return a term that a node which is paused now does not reach soon after it resumes.
     """
@@ -125,7 +125,7 @@ def announcements(raft: TestRaft, leader: str, behind: str) -> str:
 
 
 def elect_in_term(raft: TestRaft, winner: str, voter: str, term: int, also: str) -> None:
-    """Without pre-vote, let a node stand alone until it reaches ``term``, and win that term by one vote."""
+    """Without pre-vote, let a node campaign alone until it reaches ``term``, and win that term by one vote."""
     raft.only(f"{votes(winner, voter)} term = {term}", f"{also} term = {term}")
     with raft.paused(voter):
         raft.await_term(winner, term - 1, may_exceed=False)
@@ -248,7 +248,7 @@ class Rivals:
         """Restart a paused candidate, which would otherwise send its only request on a connection that is dead."""
         raft = self._raft
         if not self._holds and not raft.has_pre_vote:
-            # It may not have stored the term in which it was paused, and then stands in that term again.
+            # It may not have stored the term in which it was paused, and then campaigns in that term again.
             raft.monitor.remove(self._pauses[candidate])
             # A restarted voter may dial at once. After a refusal it would back off, and could not respond in time.
             self._accept_connections(candidate)

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from raftmon.adapters.capabilities import Learners, Members
-from raftmon.adapters.raft_traits import traits_of
+from raftmon.adapters.capabilities import Members
 from raftmon.driver.run.faults.base import Unavailable
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.steering.conditions import (
@@ -15,22 +14,6 @@ from raftmon.driver.testing.steering.conditions import (
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.pending import Pending
-
-
-def lacks_members(adapter: object) -> str | None:
-    """Return why a system's members cannot be changed as in chapter 4 of the thesis, or None."""
-    if not isinstance(adapter, Members):
-        return "the adapter cannot change members (capability Members)"
-    if not traits_of(adapter).changes_voters:
-        return "the adapter does not declare that a membership change is an entry of the log (trait changes_voters)"
-    return None
-
-
-def lacks_learners(adapter: object) -> str | None:
-    """Return why a system has no members without a vote, or None."""
-    if not isinstance(adapter, Learners):
-        return "the adapter cannot add learners (capability Learners)"
-    return lacks_members(adapter)
 
 
 def add_spare(raft: TestRaft, *, learner: bool = False) -> str:
@@ -48,7 +31,7 @@ def start_spare(raft: TestRaft, *, learner: bool = False) -> str:
     except Unavailable as error:
         raise NotSetUp(str(error)) from error
 
-    # A new node may give up if the peer that it asks for the members is behind. That breaks no rule of Raft.
+    # A new node may give up if the peer that it asks for the members is behind. That breaks no property of Raft.
     raft.may_exit.add(node)
     raft.expect(f"source {node} {FOLLOWS}")
     raft.may_exit.remove(node)

@@ -11,10 +11,10 @@ from typing import NoReturn
 
 from raftmon.adapters.hooks import CRASH, why_not_survived
 from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import RuleBroken, not_applicable, note
 from raftmon.driver.testing.steering.conditions import ASKS, FOLLOWS, LEADS, accepted, pre_votes, replication, votes
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.pending import Proposal
 from raftmon.monitor.raft.conformance.majorities import HALF_BY_DESIGN
 
@@ -243,7 +243,7 @@ def find_victory(raft: TestRaft, candidate: str, term: int) -> Message | None:
 
 @contextlib.contextmanager
 def explain_failure(occasion: str, cause: Message) -> Iterator[None]:
-    """If a block breaks the rule, as by a node that exits, add the occasion and the message that led to it."""
+    """If a block breaks the property, as by a node that exits, add the occasion and the message that led to it."""
     try:
         yield
     except RuleBroken as error:

@@ -8,10 +8,10 @@ from typing import Any
 
 from raftmon.adapters.capabilities import Inspect
 from raftmon.driver.run.final_reads import stored
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.steering.clients import NodeClient
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.fixture import lacks_stores as lacks_stores
-from raftmon.driver.testing.steering.messages import Message
 from raftmon.setup.errors import RaftmonError
 
 _REQUEST_S = 3.0
@@ -20,7 +20,7 @@ _APPLY_S = 5.0
 
 
 def check_same_store(raft: TestRaft, node: str, occasion: str, *evidence: Message) -> None:
-    """Wait until a node has applied what the leader has. The rule is broken if their stores differ then."""
+    """Wait until a node has applied what the leader has. The property is broken if their stores differ then."""
     inner = raft.cluster.inner
     system = inner.capability(Inspect)
     if system is None:

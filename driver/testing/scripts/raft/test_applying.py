@@ -9,7 +9,7 @@ import pytest
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Inspect
 from raftmon.adapters.hooks import hooks
-from raftmon.driver.testing.load import has_operation
+from raftmon.driver.testing.clients.load import has_operation
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
 from raftmon.driver.testing.scripts.raft.situations import (
     count_nodes_with_quorum_of_three,

@@ -11,7 +11,13 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.adapters.raft_traits import lacks_snapshots, with_early_snapshots
+from raftmon.adapters.raft_traits import (
+    lacks_learners,
+    lacks_members,
+    lacks_snapshots,
+    lacks_transfer,
+    with_early_snapshots,
+)
 from raftmon.driver.testing.outcomes import RuleBroken
 from raftmon.driver.testing.scripts.raft.awkward.broken_transfers import (
     BrokenHandover,
@@ -22,8 +28,6 @@ from raftmon.driver.testing.scripts.raft.awkward.broken_transfers import (
 from raftmon.driver.testing.scripts.raft.awkward.changes import Change, HalfChange, Member
 from raftmon.driver.testing.scripts.raft.awkward.elections import Disagreement, Log, Roles, Who
 from raftmon.driver.testing.scripts.raft.awkward.reached import Reached
-from raftmon.driver.testing.scripts.raft.members import lacks_learners, lacks_members
-from raftmon.driver.testing.scripts.raft.transfers import lacks_transfer
 from raftmon.driver.testing.steering.conditions import delivered
 from raftmon.driver.testing.steering.fixture import TestRaft
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.situations import end_without
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 

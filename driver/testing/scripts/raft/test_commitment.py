@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
 from raftmon.driver.testing.scripts.raft import situations
 from raftmon.driver.testing.steering.conditions import (
@@ -16,7 +17,6 @@ from raftmon.driver.testing.steering.conditions import (
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.pending import Proposal
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
@@ -75,7 +75,7 @@ def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
 
 
 def _need_open(raft: TestRaft, write: Proposal) -> None:
-    """Raise NotSetUp if a write is committed before the decision under test. That breaks another test's rule."""
+    """Raise NotSetUp if a write is committed before the decision under test. That breaks another test's property."""
     too_early = f"{raft.leader} was done with entry {write.index} before the decision under test"
     raft.need(not raft.sent(f"{LEADS} commit >= {write.index}", after=write.append), too_early)
     raft.need(not write.succeeded(), f"{too_early}\nif it is meant to, set answers_before_commit = true")

@@ -9,19 +9,14 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from raftmon.adapters.hooks import CRASH, why_not_survived
-from raftmon.adapters.raft_traits import lacks_snapshots, traits_of, with_early_snapshots
+from raftmon.adapters.raft_traits import lacks_members, lacks_snapshots, lacks_transfer, traits_of, with_early_snapshots
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.faults.injector import FaultInjector
-from raftmon.driver.testing.scripts.raft.members import begin_removal, lacks_members
+from raftmon.driver.testing.fixtures.message_log import Message
+from raftmon.driver.testing.scripts.raft.members import begin_removal
 from raftmon.driver.testing.scripts.raft.situations import end_without, explain_failure, require_late_delivery
 from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
-from raftmon.driver.testing.scripts.raft.transfers import (
-    allow_snapshot,
-    begin_transfer,
-    fall_behind,
-    lacks_transfer,
-    miss_writes,
-)
+from raftmon.driver.testing.scripts.raft.transfers import allow_snapshot, begin_transfer, fall_behind, miss_writes
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
@@ -33,7 +28,6 @@ from raftmon.driver.testing.steering.conditions import (
     votes,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft, cut_disk
-from raftmon.driver.testing.steering.messages import Message
 from raftmon.setup.disks import disk
 from raftmon.setup.disks.pages import CutShare
 

@@ -5,11 +5,9 @@ from __future__ import annotations
 import pytest
 
 from raftmon.adapters.capabilities import Learners
+from raftmon.adapters.raft_traits import lacks_learners
 from raftmon.driver.testing.outcomes import not_applicable
-from raftmon.driver.testing.scripts.raft.members import (
-    add_spare,
-    lacks_learners,
-)
+from raftmon.driver.testing.scripts.raft.members import add_spare
 from raftmon.driver.testing.scripts.raft.situations import (
     check_too_few_copies,
     commit_in_new_term,
@@ -61,6 +59,7 @@ def test_learner_confirms_no_read(raft: TestRaft) -> None:
 
     response = raft.expect(f"{learner}->{old} {FOLLOWS}", delivered)
     reader.check(read, f"while only the learner {learner} confirmed it as the leader", response)
+    reader.check_late_result()
 
 
 def test_learner_does_not_stand(raft: TestRaft) -> None:
@@ -99,6 +98,8 @@ def test_learner_catches_up_before_promotion(raft: TestRaft) -> None:
     what = f"{learner}, which lacks {_MISSED_WRITES} of {raft.index + _MISSED_WRITES} entries"
     if promotion.succeeded(raft.patience_s):
         raft.broken(f"{leader} promoted {what}", missed)
+    if change := raft.sent(f"source {leader} MsgApp op = conf_change index >= {raft.index}"):
+        raft.broken(f"{leader} did not confirm the promotion of {what}, but appended it", missed, change)
     need_in_office(raft, leader, raft.term, raft.now())
     raft.need_connected(leader, promotion.error)
 

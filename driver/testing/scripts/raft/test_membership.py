@@ -7,13 +7,10 @@ from functools import partial
 
 import pytest
 
+from raftmon.adapters.raft_traits import lacks_members
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import not_applicable
-from raftmon.driver.testing.scripts.raft.members import (
-    add_spare,
-    begin_removal,
-    check_half_elects_nobody,
-    lacks_members,
-)
+from raftmon.driver.testing.scripts.raft.members import add_spare, begin_removal, check_half_elects_nobody
 from raftmon.driver.testing.scripts.raft.situations import (
     check_too_few_copies,
     commit_in_new_term,
@@ -28,7 +25,6 @@ from raftmon.driver.testing.steering.conditions import (
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 
 pytestmark = pytest.mark.cluster(nodes=3, unless=lacks_members, thorough=True)
 
@@ -154,5 +150,6 @@ def test_removed_leader_steps_down(raft: TestRaft) -> None:
         commit = raft.expect(f"source {leader} {LEADS} commit >= {change.last_index}")
         need_in_office(raft, leader, raft.term, raft.now())
         raft.broken(f"{leader} still leads {raft.patience_s:g} s after it committed its own removal", change, commit)
+    commit = raft.expect(f"{LEADS} commit >= {change.last_index}")
     raft.cluster.kill(leader)
-    raft.kept(f"{leader} was removed, and {successor.source} leads term {successor.term}", change, successor)
+    raft.kept(f"{leader} was removed, and {successor.source} leads term {successor.term}", change, commit, successor)

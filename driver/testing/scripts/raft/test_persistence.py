@@ -9,6 +9,8 @@ from __future__ import annotations
 import pytest
 
 from raftmon.adapters.hooks import CRASH, why_not_survived
+from raftmon.driver.testing.fixtures.message_log import Message
+from raftmon.driver.testing.lifecycle.start import IF_POSSIBLE
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.ballots import Rivals, announcements, check_refused
 from raftmon.driver.testing.scripts.raft.situations import (
@@ -21,7 +23,6 @@ from raftmon.driver.testing.scripts.raft.situations import (
     require_late_delivery,
     require_pre_vote,
 )
-from raftmon.driver.testing.start import IF_POSSIBLE
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
@@ -33,7 +34,6 @@ from raftmon.driver.testing.steering.conditions import (
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 from raftmon.setup.disks import disk
 
 
@@ -68,7 +68,7 @@ def _first_request(raft: TestRaft, node: str, fault: str) -> Message:
     started_ns = raft.cluster.inner.restarted()[node]
     request = raft.sent(f"source {node} {ASKS}", after=started_ns, within_s=raft.patience_s)
     if request is None:
-        # A node that lost its whole log knows no members, and does not stand. It tells a leader what it has.
+        # A node that lost its whole log knows no members, and does not campaign. It tells a leader what it has.
         raft.allow_all()
         refusal = raft.expect(f"source {node} MsgAppResp", rejected)
         resent = raft.expect(f"target {node} MsgApp index = 0", after=refusal)
@@ -95,7 +95,7 @@ def test_learned_term_is_durable(raft: TestRaft) -> None:
     raft.only(pre_votes(candidate, third), f"{candidate}->{voter} MsgVote")
     request = raft.expect(f"{candidate}->{voter} MsgVote", delivered)
 
-    # A node that refuses silently shows the term only when it stands.
+    # A node that refuses silently shows the term only when it campaigns.
     kinds = "(MsgVoteResp or MsgVote)" if raft.traits.refuses_silently else "MsgVoteResp"
     message = raft.expect(f"source {voter} {kinds} term >= {request.term}")
     if message.kind == "MsgVoteResp":

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import not_applicable, take_notes
 from raftmon.driver.testing.scripts.raft.situations import (
     commit_in_new_term,
@@ -24,7 +25,6 @@ from raftmon.driver.testing.steering.conditions import (
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.pending import Pending
 
 
@@ -82,7 +82,7 @@ class Reader:
         read, situation, evidence = self._waiting
         raft.allow_all()
         if read.succeeded(within_s or 2 * raft.quiet_s) and read.result != _NEW:
-            take_notes()  # they say that the rule was kept
+            take_notes()  # they say that the property was kept
             raft.broken(f"{self._node} let a read wait {situation}, and then returned a stale value", *evidence)
 
 
@@ -304,12 +304,11 @@ def test_old_leader_relays_read(raft: TestRaft) -> None:
     request = raft.expect(requests)
 
     raft.intercept(f"{leader}->{follower} {LEADS}", "drop")
-    term = raft.elect(leader)
-    follows = raft.expect(f"source {old} {FOLLOWS} term >= {term}")
-    raft.release(late)
-
     # A relayed request may still name the follower as its sender, which does not know the new leader.
     relays = f"target {leader} MsgReadIndex"
+    term = raft.elect(leader, also=[replication(leader, old), relays, f"target {old} MsgReadIndexResp"])
+    follows = raft.expect(f"source {old} {FOLLOWS} term >= {term}")
+    raft.release(late)
 
     def is_decided() -> bool:
         has_waited = len(raft.peek(f"source {old} {FOLLOWS}", after=raft.step_ns)) >= _RESPONSES_WITHOUT_RELAY
@@ -321,7 +320,14 @@ def test_old_leader_relays_read(raft: TestRaft) -> None:
         raft.need(not raft.sent(f"source {old} {ASKS}", after=follows), f"{old} lost its leader too early")
         raft.need(not raft.monitor.stats()["messages"]["undeliverable"], "the request could not be delivered")
         raft.broken(f"{old} did not pass a request for a read index on to {leader}", request, follows)
-    raft.kept(f"{old} passed a request for a read index on to {leader}", request, follows, relayed)
+
+    answer = raft.sent(f"target {follower} MsgReadIndexResp", after=relayed, within_s=raft.patience_s)
+    if answer is None:
+        need_in_office(raft, leader, term, raft.now())
+        misdirected = raft.sent("MsgReadIndexResp", after=relayed)
+        raft.need(misdirected, f"{leader} did not answer the request that {old} had passed on")
+        raft.broken(f"{follower} got no answer to the request that {old} had passed on", request, relayed, misdirected)
+    raft.kept(f"{old} passed a request for a read index on to {leader}, which answered it", request, relayed, answer)
 
 
 def test_read_waits_for_apply(raft: TestRaft) -> None:

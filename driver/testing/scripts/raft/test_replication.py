@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
 from raftmon.driver.testing.scripts.raft import situations
 from raftmon.driver.testing.steering.conditions import (
@@ -18,7 +19,6 @@ from raftmon.driver.testing.steering.conditions import (
     votes,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
@@ -209,10 +209,32 @@ def _check_catches_up(raft: TestRaft, leader: str, follower: str, index: int) ->
     acks = f"{follower}->{leader} MsgAppResp"
     ack = raft.sent(f"{acks} index >= {index}", accepted, within_s=raft.patience_s)
     if ack is not None:
-        raft.kept(f"{follower} caught up to entry {index}", raft.sent(acks, rejected), ack)
+        raft.kept(
+            f"{follower} caught up to entry {index}", raft.sent(acks, rejected), *_check_arrival(raft, ack, index)
+        )
         return
 
     responses = raft.peek(f"{follower}->{leader} {FOLLOWS}", delivered, after=raft.step_ns)
     raft.need(len(responses) >= _MANY_RESPONSES, f"{follower} hardly responded")
     raft.need(not raft.sent(ASKS, after=responses[len(responses) // 2]), "an election intervened")
     raft.broken(f"{follower} lacks entry {index} after {len(responses)} responses to {leader}", responses[-1])
+
+
+def _check_arrival(raft: TestRaft, ack: Message, index: int) -> tuple[Message, Message]:
+    """Check that an acknowledged entry has arrived. Return the message that had it, and its acknowledgement."""
+    follower = ack.source
+    repairs = f"target {follower} (MsgApp or MsgSnap)"
+
+    def has_entry(sent: Message) -> bool:
+        # A message that a user's rule has delayed, or whose packet TCP has repeated, also counts as not delivered.
+        may_have_arrived = sent.delivered or sent.fields.get("action", "drop") != "drop"
+        return may_have_arrived and (sent.index < index <= sent.last_index or index <= sent.snapshot_index)
+
+    repair = raft.sent(repairs, has_entry, after=0)
+    if raft.variant.acks_match and (repair is None or repair.id > ack.id):
+        answered = raft.peek(repairs, lambda sent: sent.delivered and sent.id < ack.id)[-1:]
+        raft.broken(f"{follower} acknowledged entry {index}, which was never delivered to it", *answered, ack)
+
+    # Other followers report the end of their log, which may still be an entry of an earlier term.
+    repair = raft.expect(repairs, has_entry, after=0)
+    return repair, raft.expect(f"{follower}->{ack.target} MsgAppResp index >= {index}", accepted, after=repair)

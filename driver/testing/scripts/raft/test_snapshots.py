@@ -6,14 +6,10 @@ import time
 
 import pytest
 
-from raftmon.adapters.raft_traits import lacks_snapshots, traits_of, with_early_snapshots
-from raftmon.driver.testing.features import pad_past_kept_entries
+from raftmon.adapters.raft_traits import lacks_members, lacks_snapshots, traits_of, with_early_snapshots
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import not_applicable
-from raftmon.driver.testing.scripts.raft.members import (
-    add_spare,
-    check_half_elects_nobody,
-    lacks_members,
-)
+from raftmon.driver.testing.scripts.raft.members import add_spare, check_half_elects_nobody
 from raftmon.driver.testing.scripts.raft.situations import (
     explain_failure,
     need_in_office,
@@ -22,13 +18,13 @@ from raftmon.driver.testing.scripts.raft.situations import (
 )
 from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
 from raftmon.driver.testing.scripts.raft.transfers import fall_behind, miss_writes
+from raftmon.driver.testing.server_features.features import pad_past_kept_entries
 from raftmon.driver.testing.steering.conditions import (
     LEADS,
     accepted,
     delivered,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 
 pytestmark = pytest.mark.cluster(nodes=3, unless=lacks_snapshots, configure=with_early_snapshots, thorough=True)
 

@@ -7,6 +7,7 @@ from typing import NoReturn
 
 import pytest
 
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.scripts.raft import situations
 from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter, await_response, choose_later_term, elect_in_term
@@ -21,7 +22,6 @@ from raftmon.driver.testing.steering.conditions import (
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.network import ANY
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
@@ -110,7 +110,7 @@ def test_candidate_follows_leader(raft: TestRaft) -> None:
 
 
 def _check_follows_in_own_term(raft: TestRaft) -> None:
-    """Let a node stand in a term that another one has already won, and check that the winner ends its candidacy."""
+    """Let a node campaign in a term that another one has won, and check that the winner ends its candidacy."""
     third, candidate, winner = raft.nodes
     term = choose_later_term(raft, behind=candidate)
     with raft.paused(candidate):
@@ -222,7 +222,7 @@ def _deliver_old_request(raft: TestRaft, voter: str, candidate: str, behind: str
     old_term = raft.newest_term(candidate)
 
     # Only the term may be a reason to refuse. So the voter learns a later one from a node whose log it refuses. With
-    # pre-vote that node cannot stand, and the voter votes for the same candidate instead.
+    # pre-vote that node cannot campaign, and the voter votes for the same candidate instead.
     # So it does with ranked terms, which a voter adopts only with its vote.
     herald = candidate if raft.has_pre_vote or raft.has_ranked_terms else behind
     raft.get_ahead(herald, *(node for node in (voter, candidate) if node != herald))

@@ -10,7 +10,9 @@ from dataclasses import replace
 import pytest
 
 from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
+from raftmon.driver.testing.progress.rounds import pair_exchanges
 from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
@@ -43,15 +45,13 @@ from raftmon.driver.testing.steering.conditions import (
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
-from raftmon.driver.testing.steering.progress.rounds import pair_exchanges
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _MEASURED_TIMEOUTS = 3
 _EARLY_TO_KEEP = 2
 _EARLY_TO_BREAK = 3  # a busy machine can make single elections look early
-_PREDICTED_EARLY = 8  # fewer than two occur instead in 1 of 300 series, so a broken rule also needs a lull
+_PREDICTED_EARLY = 8  # fewer than two occur instead in 1 of 300 series, so a broken property also needs a lull
 _MANY_ELECTIONS = 20
 _PREDICTED_IN_TIME = 5  # and as many again for each late election, which a busy machine can cause
 _MAX_ROUNDS = 8
@@ -366,6 +366,6 @@ class _TimerWatch:
         _watch(raft, node, is_decided)
 
     def report(self, more: str) -> None:
-        """Report that the rule was kept in all checks: with the words of the first, and ``more`` for the others."""
+        """Report that the property was kept in all checks: with the words of the first, and ``more`` for the others."""
         evidence = [message for _, *messages in self._findings for message in messages]
         self._raft.kept(self._findings[0][0] + more, *evidence)

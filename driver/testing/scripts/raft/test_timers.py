@@ -9,6 +9,10 @@ import time
 import pytest
 
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
+from raftmon.driver.testing.progress.elections import MAX_LAPSES, ROUND_GAP, Elections
+from raftmon.driver.testing.progress.period import QuorumPeriod, thin_out
+from raftmon.driver.testing.progress.rounds import Exchange, pair_exchanges
+from raftmon.driver.testing.reporting.starvation import was_starved
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
     heard_leader_until,
@@ -18,7 +22,6 @@ from raftmon.driver.testing.scripts.raft.situations import (
     stand_in_one_term,
 )
 from raftmon.driver.testing.scripts.raft.timer_resets import measure_timeouts
-from raftmon.driver.testing.starvation import was_starved
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
@@ -31,15 +34,12 @@ from raftmon.driver.testing.steering.conditions import (
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.network import ANY
-from raftmon.driver.testing.steering.progress.elections import MAX_LAPSES, ROUND_GAP, Elections
-from raftmon.driver.testing.steering.progress.period import QuorumPeriod, thin_out
-from raftmon.driver.testing.steering.progress.rounds import Exchange, pair_exchanges
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _SILENT_TERMS = 3
 _OWN_ROUNDS = 3
-_MISSED_TIMEOUTS = 5  # for so many of its longest timeouts, a node must show that it runs and not stand
+_MISSED_TIMEOUTS = 5  # for so many of its longest timeouts, a node must show that it runs and not campaign
 _MAX_SERIES = 6  # a node with ten possible timeouts draws the same one so often in 1 of 100,000 tests
 _TIMEOUTS_PER_NODE = 5
 _SAME_TIMEOUT = 0.05  # the relative difference up to which two measured timeouts count as equal
@@ -275,7 +275,7 @@ def test_pre_vote_keeps_timer(raft: TestRaft, answer: str) -> None:
 
 
 def _count_own_rounds(raft: TestRaft, voter: str, answer: str) -> int:
-    """Return how often a node stood since its first response. The rule is broken if it only responds for too long."""
+    """Return how often a node campaigned since its first response. It must not only respond for too long."""
     shortest_s, longest_s = raft.traits.election_timeout_s
     responses = raft.peek(f"source {voter} MsgPreVoteResp", after=raft.step_ns)
     if not responses:

@@ -7,19 +7,22 @@ import time
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.raft_traits import lacks_transfer
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
     SURE_SHARE,
     need_in_office,
 )
-from raftmon.driver.testing.scripts.raft.transfers import begin_transfer, lacks_transfer
+from raftmon.driver.testing.scripts.raft.transfers import begin_transfer
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
+    LEADS,
+    accepted,
     delivered,
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 
 _RETRY_S = 0.02
 
@@ -28,7 +31,7 @@ pytestmark = pytest.mark.cluster(nodes=3, unless=lacks_transfer, thorough=True)
 
 
 def test_transfer_elects_updated_target(raft: TestRaft) -> None:
-    """A leader sends TimeoutNow only to a node that has its whole log, and that node starts an election (3.10)."""
+    """A leader sends TimeoutNow only to a node that has its whole log, and that node leads the next term (3.10)."""
     leader, target, third = raft.nodes
     orders = f"{leader}->{target} MsgTimeoutNow"
     raft.only(raft.heartbeats(leader), replication(leader, third))
@@ -50,9 +53,44 @@ def test_transfer_elects_updated_target(raft: TestRaft) -> None:
     if request is None:
         need_in_office(raft, leader, raft.term, raft.now())
         raft.broken(f"{target} started no election after TimeoutNow", order)
+
+    leads = _check_elected(raft, order, request)
     raft.kept(
-        f"{leader} waited until {target} had entry {write.index}, and {target} started an election", order, request
+        f"{leader} waited until {target} had entry {write.index}, and {target} leads term {leads.term}", order, leads
     )
+
+
+def _check_elected(raft: TestRaft, order: Message, request: Message) -> Message:
+    """Check that the election which TimeoutNow has started is won. Return the target's first message as the leader."""
+    leader, target = order.source, order.target
+    successors = f"{LEADS} term > {raft.term}"
+
+    def find_successor() -> Message | None:
+        successor = raft.sent(successors, within_s=raft.quiet_s)
+        if successor is None:  # a heartbeat may have ended a round of pre-votes
+            begin_transfer(raft, target)
+        return successor
+
+    leads = raft.within(find_successor, raft.patience_s)
+    if leads is None:
+        need_in_office(raft, leader, raft.term, raft.now())
+        raft.broken(f"{target} did not win after TimeoutNow, and {leader} still leads term {raft.term}", order, request)
+
+    # A repeated order may start another election.
+    orders = raft.peek(f"{leader}->{target} MsgTimeoutNow", delivered, after=raft.step_ns)
+    later_term = raft.advance_term(raft.term, len(orders) + 1)
+    if leads.source != target or leads.term >= later_term:
+        _need_free_voters(raft, target, f"term > {raft.term} term < {later_term}")
+        raft.broken(f"{target} got no vote after TimeoutNow, and {leads.source} leads term {leads.term}", order, leads)
+    return leads
+
+
+def _need_free_voters(raft: TestRaft, candidate: str, terms: str) -> None:
+    """Raise NotSetUp if a busy machine may have made a candidate lose. However slow, a free voter grants its vote."""
+    responses = f"target {candidate} MsgVoteResp"
+    raft.need(not raft.sent(f"not source {candidate} and MsgVote {terms}"), "another election intervened")
+    raft.need(not raft.sent(f"{responses} {terms}", accepted), "the votes were late")
+    raft.need(not raft.has_calls or raft.sent(responses), "the calls for votes have timed out")
 
 
 def test_transfer_pauses_writes(raft: TestRaft) -> None:

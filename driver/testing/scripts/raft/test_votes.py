@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.progress.elections import Elections
+from raftmon.driver.testing.progress.period import QuorumPeriod
 from raftmon.driver.testing.scripts.raft import situations
 from raftmon.driver.testing.scripts.raft.ballots import (
     Ballot,
@@ -27,10 +30,7 @@ from raftmon.driver.testing.steering.conditions import (
     votes,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.network import ANY
-from raftmon.driver.testing.steering.progress.elections import Elections
-from raftmon.driver.testing.steering.progress.period import QuorumPeriod
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
@@ -78,7 +78,7 @@ def _put_leader_ahead(raft: TestRaft) -> None:
 
 
 def _lose_leader(raft: TestRaft, voter: str, term: int) -> None:
-    """Let a follower stand. Only its vote may keep it from granting a request of this term."""
+    """Let a follower campaign. Only its vote may keep it from granting a request of this term."""
     (end,) = raft.stand(voter)
     raft.need(end.log_term < term, f"{voter} got an entry of term {term}, so it would refuse a vote for its log")
 
@@ -149,7 +149,7 @@ def _lose_as_first_candidate(raft: TestRaft, loser: str, winner: str, third: str
 
 
 def _lose_as_late_candidate(raft: TestRaft, loser: str, winner: str, third: str) -> tuple[Message, str]:
-    """The same without pre-vote. A candidate soon leaves its term, so the winner is elected before it stands."""
+    """The same without pre-vote. A candidate soon leaves its term, so the winner is elected before it campaigns."""
     term = choose_later_term(raft, behind=loser)
     with raft.paused(loser):
         late = raft.hold(f"{winner}->{loser} MsgVote term = {term}", 1)

@@ -11,12 +11,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from raftmon.driver.testing.fixtures.message_log import Message
+from raftmon.driver.testing.progress.period import thin_out
 from raftmon.driver.testing.scripts.raft.situations import NS_PER_S
 from raftmon.driver.testing.steering.advice import list_elections
 from raftmon.driver.testing.steering.conditions import ASKS
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
-from raftmon.driver.testing.steering.progress.period import thin_out
 
 _RACE_SHARE = 0.15
 """For this share of ``early_ns`` after a response, an election may stem from a timer that had already expired."""
@@ -132,7 +132,7 @@ def list_role_changes(raft: TestRaft, node: str) -> list[Message]:
 
 
 def find_role(changes: Sequence[Message], time_ns: int) -> str:
-    """Return ``follower`` or ``candidate``: what a node with these role changes, which has stood, was at a time."""
+    """Return ``follower`` or ``candidate``: what a node that has campaigned was at a time, by its changes."""
     last = next(change for change in reversed(changes) if change.time_ns < time_ns)
     return "follower" if last.kind == "MsgVoteResp" else "candidate"
 

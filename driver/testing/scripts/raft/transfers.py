@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from raftmon.adapters.capabilities import MoveLeader
-from raftmon.adapters.raft_traits import traits_of
-from raftmon.driver.testing.features import pad_past_kept_entries
+from raftmon.driver.testing.server_features.features import pad_past_kept_entries
 from raftmon.driver.testing.steering.conditions import ASKS
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.pending import Pending
@@ -40,15 +39,6 @@ def allow_snapshot(raft: TestRaft, follower: str) -> None:
     # The follower refuses these appends, which shows the leader where its log ends.
     probes = f"{link} MsgApp index > {raft.index}"
     raft.only(*_exclude(raft, follower), probes, f"{link} MsgSnap", f"source {follower} and not {ASKS}")
-
-
-def lacks_transfer(adapter: object) -> str | None:
-    """Return why a system's leadership cannot be transferred as in section 3.10, or None."""
-    if not isinstance(adapter, MoveLeader):
-        return "the adapter cannot transfer the leadership (capability MoveLeader)"
-    if not traits_of(adapter).timeout_now:
-        return "the adapter does not declare that a transfer uses TimeoutNow (trait timeout_now)"
-    return None
 
 
 def begin_transfer(raft: TestRaft, target: str) -> Pending:

@@ -1,4 +1,4 @@
-"""The rules that rely on each part of a message. They are not checked if that part is missing or not understood."""
+"""The properties that rely on each part of a message. They are not checked if it is missing or not understood."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ IDS_PER_TERM = 1000
 class RankedTerm(int):
     """A term with the id of its candidate: 3002 is term 3 of node 2.
 
-    In Openraft, a term may have several leaders, of which the higher id wins. This pair obeys Raft's rules for terms.
+    In Openraft, a term may have several leaders, of which the higher id wins. This pair behaves like Raft's term.
     """
 
 

@@ -355,7 +355,7 @@ class NamedReader:
             self._doubt_either(doubts.OF_LOGS, f"has the entry {lowest}, before the first index", remedy, "first index")
 
     def _doubt_either(self, rules: Iterable[str], finding: str, remedy: str, subject: str) -> None:
-        """Doubt rules because of a request whose numbers contradict the reading, or show a bug of its sender."""
+        """Doubt properties because of a request whose numbers contradict the reading, or show a bug of its sender."""
         rpc, (source, target), term = self._request
         reason = f"{rpc} {source}->{target} of term {term} {finding}"
         remedy = f"either the server is wrong, or the file: {remedy}"
@@ -373,7 +373,7 @@ class NamedReader:
         return Entry(entry.term, index, entry.data, 0, self._entries.read)
 
     def _parse_entry(self, content: object, index: int) -> Entry:
-        """Return the entry at ``index`` from its decoded content. If its form is unclear, rules on logs are doubted."""
+        """Return the entry at ``index`` from its decoded content. An unclear form leaves logs unchecked."""
         if isinstance(content, list):  # such as Python's tuple (term, command)
             numbers = [part for part in content if type(part) is int]
             if len(numbers) == 1:
@@ -506,7 +506,7 @@ class NamedReader:
         return False
 
     def _accepts(self, asked: str, type_name: str, fields: RoleFields, *, is_current: bool) -> bool:
-        """Whether the flag of a response grants the request of the kind ``asked``. An unclear one makes rules doubted.
+        """Whether the flag of a response grants the request of the kind ``asked``. An unclear one is a doubt.
 
         Responses that need no flag accept if ``is_current``, which means that their term is not above the request's.
         """

@@ -1,4 +1,4 @@
-"""Reports how messages were read, and doubts the rules that rely on what was not understood."""
+"""Reports how messages were read, and doubts the properties that rely on what was not understood."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Reporter:
     def report_unread(
         self, type_name: str, content: Mapping[str, Any], *, has_term: bool, likely_kind: str = ""
     ) -> None:
-        """Report a message that was not read. With a term, it may be one of Raft, and rules are doubted."""
+        """Report a message that was not read. With a term, it may be one of Raft, and properties are doubted."""
         self._inferences.add_type(MessageType(type_name or "a message", unused=list(content), has_term=has_term))
         if not has_term:
             return
@@ -84,7 +84,7 @@ class Reporter:
     def doubt_if_missing(
         self, rpc: str, fields: RoleFields, roles: Iterable[str], *, is_certain: bool, rules: Iterable[str] = ()
     ) -> None:
-        """Doubt the rules that rely on missing fields. Unless ``is_certain``, they may be left out for being zero."""
+        """Doubt the properties that rely on missing fields. Unless ``is_certain``, those may be omitted zeros."""
         for role in roles:
             if not self._is_missing(rpc, role, fields):
                 continue
@@ -93,7 +93,7 @@ class Reporter:
                 self._inferences.doubt(affected, f"{rpc} has no {role}", subject=(rpc, role))
 
     def doubt_if_flagless(self, rpc: str, type_name: str, role: str, fields: RoleFields) -> None:
-        """Doubt rules until a response of this type has had its flag ``role``. The type itself may be the outcome."""
+        """Doubt properties until a response of this type has had its flag ``role``. The type may be the outcome."""
         subject = (type_name or rpc, role)
         rules = doubts.BY_ROLE[role]
         if not self._is_missing(*subject, fields) or self._doubt_suspects(rules, rpc, role, fields, subject):
@@ -116,7 +116,7 @@ class Reporter:
     def _doubt_suspects(
         self, rules: Iterable[str], rpc: str, role: str, fields: RoleFields, subject: tuple[str, str]
     ) -> bool:
-        """Doubt rules if unknown fields could have a missing role, and return whether there are such fields."""
+        """Doubt properties if unknown fields could have a missing role, and return whether there are such fields."""
         suspects = advice.rank_suspects(fields.unknown, role)
         if suspects:
             reason = f"{rpc} has no field known as {role}, and {', '.join(suspects)} is not understood"
@@ -124,7 +124,7 @@ class Reporter:
         return bool(suspects)
 
     def doubt_flag(self, rpc: str, role: str, name: str, value: object) -> None:
-        """Doubt rules because the field that states an outcome has an unknown value. Each field has one doubt."""
+        """Doubt properties because the field that states an outcome has an unknown value. Each field has one doubt."""
         if len(self._unclear_values) >= _MAX_NAMES:
             self._unclear_values.clear()
         values = self._unclear_values.setdefault(name, [])
@@ -138,7 +138,7 @@ class Reporter:
         self._inferences.widen_doubt(doubts.BY_ROLE[role], reason, remedy, subject=("values", name))
 
     def doubt_unpaired(self, rpc: str, fields: RoleFields) -> None:
-        """Doubt the rules on acknowledgements, because a response fits several appends."""
+        """Doubt the properties of acknowledgements, because a response fits several appends."""
         reason = "a response to AppendEntries has no matchIndex and no id, and fits several requests"
         suspects = [name for name in advice.rank_suspects(fields.unknown, "matchIndex") if advice.is_like_index(name)]
         remedy = ""
@@ -148,7 +148,7 @@ class Reporter:
         self._inferences.doubt(doubts.OF_ACKS, reason, remedy)
 
     def doubt_if_unanswered(self, rpc: str, rules: Iterable[str]) -> None:
-        """Doubt rules because requests have had their effect, and no response to any of them was recognised."""
+        """Doubt properties because requests have had their effect, and no response to any of them was recognised."""
         self._effective_rpcs.update(names.VOTES if rpc == names.VOTE else [rpc])
         response = rpc + RESPONSE
         if rpc in self._rpcs_seen and response not in self._rpcs_seen:
@@ -159,7 +159,7 @@ class Reporter:
 
 
 def _find_affected(rpc: str, name: str, value: object) -> tuple[str, ...]:
-    """Return the rules that an unknown field may affect if it is set. Hints and ids affect none."""
+    """Return the properties that an unknown field may affect if it is set. Hints and ids affect none."""
     # A flag or a mode may turn a vote into a pre-vote, and an append into a snapshot.
     if rpc == names.VOTE and (value is True or name in ("phase", "mode", "stage") or name.endswith("type")):
         return doubts.OF_VOTES

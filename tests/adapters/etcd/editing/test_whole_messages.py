@@ -188,6 +188,19 @@ def test_a_trigger_sees_the_key_of_a_large_transaction() -> None:
     assert armed.fired == 1
 
 
+@pytest.mark.parametrize(("key", "fired"), [("b", 1), ("c", 0)])
+def test_a_trigger_sees_the_keys_of_every_segment(key, fired):
+    connection = OpenConnection()
+    armed = connection.stage.arm(parse_trigger(f"MsgApp key = {key}", NAMES), 0)
+    connection.load()
+    entries = [entry(2, 10, put(b"a", LARGE)), entry(2, 11, put(b"b", b"late"))]
+
+    connection.transmit(chunked(FIRST_APPEND + append_entries(entries, 9)))
+
+    assert armed.fired == fired
+    assert writes_of(connection.decode()[-1]) == {b"a": LARGE, b"b": b"late"}
+
+
 @pytest.mark.slow
 @given(st.integers(100, 3000), st.integers(100, SEGMENT_BYTES), st.integers(0, 400))
 @settings(max_examples=25, deadline=None)

@@ -21,7 +21,7 @@ from tests.bench.diagnosis.generated.sight import (
     GONE,
     HARMFUL,
     KEEPALIVE_S,
-    LEAST_S,
+    MIN_LENGTH_S,
     RECOVERY_S,
     SEVERED,
     Absence,
@@ -139,7 +139,7 @@ def _list_unnamed(absence: Absence, naming: Sequence[Claim]) -> list[Span]:
     if not naming:
         return [absence.span]
     parts = find_spans(absence.span, lambda time_s: not is_in(time_s, (claim.span for claim in naming)))
-    return [part for part in parts if part.end_s - part.start_s >= LEAST_S + KEEPALIVE_S]
+    return [part for part in parts if part.end_s - part.start_s >= MIN_LENGTH_S + KEEPALIVE_S]
 
 
 def _select_naming(sight: Sight, claims: Iterable[Claim], absence: Absence) -> list[Claim]:
@@ -198,7 +198,7 @@ def _left_quietly(sight: Sight, member: str) -> bool:
     times_s = [trouble.span.start_s for trouble in sight.truth.select([(member,)], [Kind.REMOVED])]
     ends_s = [trouble.span.start_s for trouble in sight.truth.select([(member,)], GONE)]
     return bool(times_s) and all(
-        any(abs(end_s - time_s) < LEAST_S for end_s in ends_s)
+        any(abs(end_s - time_s) < MIN_LENGTH_S for end_s in ends_s)
         and not any(sight.is_leading(member, time_s - ago_s) for ago_s in range(5))
         for time_s in times_s
         if time_s > -NEVER_S

@@ -11,7 +11,7 @@ import msgspec
 
 from tests.bench.diagnosis.generated.truth import Kind, Span, Trouble, Truth, list_links
 
-LEAST_S = 3.0
+MIN_LENGTH_S = 3.0
 """A member that is dead or cut off for this long must be named."""
 KEEPALIVE_S = 1.7
 """Followers send each other only keepalives, at this interval. So a trouble shows that much earlier or later."""
@@ -117,14 +117,14 @@ class Sight:
         """Yield what an answer must name. A member that was removed on purpose is not missed."""
         for member in self.truth.addresses:
             for span in find_spans(self.span, lambda time_s, member=member: self._is_absent(member, time_s)):
-                if span.end_s - span.start_s >= LEAST_S + self._measure_blindness_s(member, span.start_s):
+                if span.end_s - span.start_s >= MIN_LENGTH_S + self._measure_blindness_s(member, span.start_s):
                     yield Absence(member, self._limit_to_contact(member, span))
 
     def _limit_to_contact(self, member: str, span: Span) -> Span:
         """Return the part of an absence that must be named. Outside etcd, a follower stops missing a former leader."""
         if self.truth.system == "etcd" or member == self.here or self.is_leading(self.here, span.end_s):
             return span
-        return Span(span.start_s, span.start_s + LEAST_S)
+        return Span(span.start_s, span.start_s + MIN_LENGTH_S)
 
     def _is_absent(self, member: str, time_s: float) -> bool:
         if self.is_in_trouble([(member,), (self.here,)], [Kind.REMOVED], time_s):

@@ -14,7 +14,7 @@ from raftmon.driver.analysis.anomalies.suspicions import UNKNOWN
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.older_runs.messages import add_senders
 from raftmon.driver.testing.outcomes import Ending
-from raftmon.driver.testing.reports import summarize
+from raftmon.driver.testing.reporting.reports import summarize
 from raftmon.setup.util.run_log import RunLog
 from tests.driver.analysis.anomalies import test_collect
 from tests.driver.analysis.anomalies.test_collect import entry, message, wrong
@@ -50,7 +50,8 @@ def test_entries_that_a_fault_removed_are_blamed_on_the_fault():
     assert "a fault changed the stored data of n2" in explain(replace(LOST, changed_data=((3 * S, "n2"),))).blame
     explanation = explain(replace(LOST, changed_data=((7 * S, "n2"),)))
     assert explanation.rule_only
-    (older,) = make_results({"explanations": [{"blame": explanation.blame}]}).explanations
+    older_blame = "a server broke a rule of Raft, leader_completeness"
+    (older,) = make_results({"explanations": [{"blame": older_blame}]}).explanations
     assert older.rule_only
 
 
@@ -62,7 +63,9 @@ def test_the_first_violation_is_the_one_that_was_complete_first(wire):
 
 
 def test_only_an_earlier_broken_rule_is_mentioned():
-    assert "the first broken rule was one_vote" in explain(evidence(READ_LATER, first_violation=(S, "one_vote"))).blame
+    assert (
+        "the first broken property was one_vote" in explain(evidence(READ_LATER, first_violation=(S, "one_vote"))).blame
+    )
     assert explain(evidence(READ_LATER, first_violation=(9 * S, "one_vote"))).blame == UNKNOWN
 
 
@@ -125,4 +128,6 @@ def test_an_invalid_run_is_not_attributed_to_the_rule_of_its_test(own_ending, by
 def test_a_broken_rule_does_not_imply_a_later_leader():
     lost = evidence(first_violation=(S, "log_matching"), anomalies=frozenset({"acked-not-committed"}))
 
-    assert explain(lost).blame.startswith("the entry may have been overwritten: a server broke the rule log_matching")
+    assert explain(lost).blame.startswith(
+        "the entry may have been overwritten: a server broke the property log_matching"
+    )

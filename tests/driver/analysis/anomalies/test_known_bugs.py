@@ -23,7 +23,7 @@ from raftmon.driver.storage.config import StoredSettings
 from raftmon.setup.plugins.names import FOLDERS
 from raftmon.setup.util.run_log import RunLog
 
-READ_INDEX = AnomalyEvidence("invariants", "invalid: Raft rule read_index violated", rule="read_index")
+READ_INDEX = AnomalyEvidence("invariants", "invalid: Raft property read_index violated", rule="read_index")
 COPIED_READ = replace(READ_INDEX, copies=("rules copied or forged 1 MsgReadIndex",))
 SCENARIOS = scenarios()
 CUT = NodeRestart("n1", 1, 2, lost="80 B of a.blk")
@@ -162,6 +162,20 @@ def test_the_kind_of_anomaly_decides_and_not_its_words(system, calls, is_known):
     )
     evidence = collect(RegisterChecker().check(history), history, None, RunLog(), {}, 0)
     assert bool(looks_like(evidence, StoredSettings(system=system))) is is_known
+
+
+@pytest.mark.parametrize(
+    ("lost", "is_known"),
+    [
+        ("1 change of directory entries (16.snap.db renamed to db)", True),
+        ("db.tmp.1 renamed to db", False),
+        ("61 B of 0.wal", False),
+        (None, False),
+    ],
+)
+def test_stores_that_differ_after_an_undone_rename_are_the_lost_snapshot_of_etcd(lost, is_known):
+    evidence = AnomalyEvidence("stores-agree", "x", restarts=(NodeRestart("n1", 1, 2, lost=lost),))
+    assert ("etcd-22498" in looks_like(evidence, config("etcd@3.5.30"))) is is_known
 
 
 def violation(rule, **facts):

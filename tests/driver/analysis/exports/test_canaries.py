@@ -23,7 +23,6 @@ import pytest
 from raftmon.driver.analysis.exports.archive import unpack
 from raftmon.driver.analysis.verdict.judge import judge
 from raftmon.driver.cli import main
-from raftmon.driver.serve.two_runs import render_two_runs
 from raftmon.driver.storage import shared_copy
 from raftmon.driver.storage.private_data import is_private
 from raftmon.driver.storage.recording import Recording
@@ -31,6 +30,7 @@ from raftmon.driver.storage.results import ExitKind, ExitRow
 from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, find_run
 from raftmon.driver.storage.valid import Valid
+from raftmon.driver.tools.serve.two_runs import render_two_runs
 from raftmon.examples import recording
 from tests.support.command_line import raftmon
 
@@ -302,6 +302,22 @@ def test_what_is_not_listed_is_left_out_and_the_rest_is_read(private_run, tmp_pa
     copy = unpack(shared / "zip", tmp_path / "unpacked").path
     assert say(capsys, "check", copy)[0] == 0
     assert say(capsys, "timeline", copy) == say(capsys, "timeline", run.path)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form", ["otlp", "jaeger"])
+def test_spans_name_the_run_and_not_its_temporary_copy(private_run, tmp_path, form):
+    assert main(["export", str(private_run.path), f"--{form}={tmp_path / form}"]) == 0
+    assert json.dumps("/".join(private_run.path.parts[-2:])) in (tmp_path / form).read_text()
+
+
+@pytest.mark.slow
+def test_an_export_has_plots_that_are_drawn_from_what_is_shared(private_run, tmp_path):
+    (private_run.path / "plots.svg").write_text("CANARYplots")
+    assert main(["export", str(private_run.path), f"--zip={tmp_path / 'run.zip'}"]) == 0
+
+    assert search(tmp_path / "run.zip") == {}
+    assert "kill-leader" in (unpack(tmp_path / "run.zip", tmp_path / "copy").path / "plots.svg").read_text()
 
 
 @pytest.mark.slow

@@ -141,7 +141,7 @@ def test_no_two_messages_overlap_on_the_track_of_a_node(tmp_path: Path) -> None:
 
 
 def test_spans_are_children_of_the_run_on_unix_time(folder: RunFolder) -> None:
-    (resource,) = otlp(RunRows(Recording(folder)))["resourceSpans"]
+    (resource,) = otlp(RunRows(Recording(folder)), folder.path)["resourceSpans"]
     spans = resource["scopeSpans"][0]["spans"]
     root = spans[0]
     assert {one["parentSpanId"] for one in spans[1:]} == {root["spanId"]}
@@ -153,8 +153,8 @@ def test_spans_are_children_of_the_run_on_unix_time(folder: RunFolder) -> None:
 
 
 def test_jaegers_form_has_the_same_spans_in_microseconds(folder: RunFolder, tmp_path: Path) -> None:
-    spans = otlp(RunRows(Recording(folder)))["resourceSpans"][0]["scopeSpans"][0]["spans"]
-    (trace,) = jaeger(RunRows(Recording(folder)))["data"]
+    spans = otlp(RunRows(Recording(folder)), folder.path)["resourceSpans"][0]["scopeSpans"][0]["spans"]
+    (trace,) = jaeger(RunRows(Recording(folder)), folder.path)["data"]
     assert [one["spanID"] for one in trace["spans"]] == [one["spanId"] for one in spans]
     assert {one["processID"] for one in trace["spans"]} == set(trace["processes"])
     root, *others = trace["spans"]
@@ -263,7 +263,8 @@ def test_entries_that_share_an_index_each_have_a_row(folder):
     capture = Path(__file__).parents[3] / "monitor" / "raft" / "data" / "nats-2.9.10.pcap.gz"
     assert main(["decode", str(capture), "-o", str(folder.path / "messages.sqlite")]) == 0
 
-    assert len(raftmon.load(folder.path).entries) == 87
+    with pytest.warns(RuntimeWarning, match="3 values"):  # the folder lacks these packets
+        assert len(raftmon.load(folder.path).entries) == 87
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 TESTS = Path(__file__).parents[3]
 OF_PEERS = TESTS / "monitor/raft/cuts/data/etcd.pcapng.zst"
-OF_CLIENTS = TESTS / "driver/analysis/captures/data/cases/controls/redis-lost-key.pcap"
+OF_CLIENTS = TESTS / "driver/tools/captures/data/cases/controls/redis-lost-key.pcap"
 
 
 def read_page(path):

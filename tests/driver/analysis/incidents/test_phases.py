@@ -1,5 +1,6 @@
 """The phases of an outage, from made-up messages. n1 leads term 2 until 1 s."""
 
+from itertools import cycle
 from types import SimpleNamespace
 
 import pytest
@@ -14,7 +15,7 @@ from raftmon.driver.analysis.messages.links import Contact, LinkFollower, LinkHo
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outage import Outage
-from raftmon.driver.storage.fault_record import CutPeriod, FaultRecord, InForce, ReceiptRow
+from raftmon.driver.storage.fault_record import CutPeriod, FaultOwner, FaultRecord, InForce, ReceiptRow
 from raftmon.driver.storage.incidents import Incident, PhaseKind, tell_incidents
 from raftmon.driver.storage.recording import Recording
 from raftmon.monitor.raft.database.store import MessageStore, open_store
@@ -324,6 +325,29 @@ def test_a_rule_in_python_that_drops_everything_is_a_cut(explain, window_ms, end
     assert [(each.kind, each.end_s) for each in incident.phases] == [("fault", end_s), ("backoff", 2.9)]
 
 
+def follow_comments(*comments):
+    """Return the holds of two seconds of packets from n1 to n3, which have these comments in turn."""
+    follower = LinkFollower()
+    for at_ms, comment in zip(range(1000, 3001, 100), cycle(comments)):
+        follower.add(SimpleNamespace(number=at_ms, time_ns=at_ms * MS, interface="n1->n3", comment=comment), None)
+    return follower.finish()
+
+
+@pytest.mark.parametrize(
+    ("comment", "mechanism"),
+    [
+        ("drop, by rule {}", Mechanism.LOSS),
+        ("delay 900.000 ms, by rule {}", Mechanism.DELAY),
+        ("drop MsgApp term 2 index 8 by {}", Mechanism.MESSAGES),
+    ],
+)
+@pytest.mark.parametrize("acting", [["a"], ["a", "b"]])
+def test_of_two_rules_on_a_link_only_those_that_acted_in_the_outage_are_blamed(explain, comment, mechanism, acting):
+    rules = [rule(name, 0, 3000, "n1->n3", mechanism, id=name, owner=FaultOwner.RULE) for name in ("rule a", "rule b")]
+    incident = explain("n3", 3.0, [], *rules, holds=follow_comments(*map(comment.format, acting)))
+    assert incident.causes == tuple(f"rule {name}" for name in acting)
+
+
 @pytest.mark.parametrize(
     ("comment", "causes"),
     [
@@ -336,11 +360,8 @@ def test_a_rule_in_python_that_drops_everything_is_a_cut(explain, window_ms, end
     ],
 )
 def test_an_action_with_words_of_its_own_is_attributed_to_its_rule(explain, comment, causes):
-    follower = LinkFollower()
-    for at_ms in range(1000, 3001, 100):
-        follower.add(SimpleNamespace(number=at_ms, time_ns=at_ms * MS, interface="n1->n3", comment=comment), None)
     mine = rule("rule mine", 1000, 3000, "n1->n3", Mechanism.RATE, id="rule mine")
-    incident = explain("n3", 3.0, [], mine, holds=follower.finish())
+    incident = explain("n3", 3.0, [], mine, holds=follow_comments(comment))
     assert incident.causes == causes
     assert [phase.text for phase in incident.phases] == ["rule mine changed packets" if causes else "unexplained"]
 

@@ -76,6 +76,12 @@ def test_the_seconds_of_a_message_give_the_logs_just_after_it(failover, capsys):
     assert raftmon.load(failover).logs_at(2.0155)["n3"].terms(1) == [2, 3, 3]
 
 
+@pytest.mark.parametrize(("moment", "is_noted"), [("2.015", False), ("end", False), ("500", True)])
+def test_a_moment_after_the_last_message_is_noted(failover, capsys, moment, is_noted):
+    assert main(["messages", str(failover), "--logs-at", moment]) == 0
+    assert ("the messages end at" in capsys.readouterr().err) == is_noted
+
+
 @pytest.mark.parametrize(
     ("options", "words"),
     [

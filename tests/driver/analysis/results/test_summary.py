@@ -98,7 +98,7 @@ def test_the_box_of_a_default_run_leaves_room_for_the_prompt_on_a_terminal_of_24
     text = shown(results, width=80, folder=folder)
     assert len(text.splitlines()) <= 23
     assert text.index("killed n2") < text.index("served no client") < text.index("109 failed")
-    for detail in ("2 rules: one_vote, vote_log", "5,555 committed writes", "n1 led at the start"):
+    for detail in ("2 properties: one_vote, vote_log", "5,555 committed writes", "n1 led at the start"):
         assert detail not in text
         assert detail in shown(results, verbose=True)
     for whole in (
@@ -195,7 +195,7 @@ def test_a_fault_that_acted_when_clients_had_ended_says_so():
 
 
 def test_what_is_wrong_comes_first_with_its_cause_and_the_known_bug():
-    wrong, unsure = "invalid: Raft rule read_index violated", "unknown: the limit was met"
+    wrong, unsure = "invalid: Raft property read_index violated", "unknown: the limit was met"
     text = shown(
         {
             **VALID,
@@ -209,7 +209,14 @@ def test_what_is_wrong_comes_first_with_its_cause_and_the_known_bug():
             "explanations": [{"anomaly": wrong, "blame": "a server broke a rule", "known": "looks like etcd-21399"}],
         }
     )
-    order = ["INVALID", "Raft rule read_index", "why: a server", "looks like etcd-21399", "unknown: the limit", "993"]
+    order = [
+        "INVALID",
+        "Raft property read_index",
+        "why: a server",
+        "looks like etcd-21399",
+        "unknown: the limit",
+        "993",
+    ]
     assert [text.index(words) for words in order] == sorted(text.index(words) for words in order)
     assert re.search(r"next +raftmon explain store/etcd-register/1", text)
 

@@ -11,12 +11,12 @@ from raftmon.driver.analysis.verdict.judge import judge
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.search.faults.executor import FaultTrialResult
-from raftmon.driver.search.faults.search import _save_as_run
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import ExitKind, ExitRow, Liberties, Results, ScenarioRow
+from raftmon.driver.storage.results import ActionsOfTest, ExitKind, ExitRow, Results, ScenarioRow
 from raftmon.driver.storage.results_writer import save_facts, save_results
 from raftmon.driver.storage.run_folder import FACTS, RESULTS
+from raftmon.driver.tools.search.faults.executor import FaultTrialResult
+from raftmon.driver.tools.search.faults.search import _save_as_run
 from tests.driver.analysis.verdict.test_verdict_assembly import Run
 
 
@@ -71,7 +71,7 @@ def test_the_stored_run_of_a_scenario_has_the_crash_that_it_found(run, checkers)
 )
 def test_the_outcome_of_a_scenario_is_a_part_of_its_verdict(run, outcome, verdict):
     recording = Recording(run.folder)
-    recording.facts = structs.replace(run.facts, liberties=Liberties(), settled_checks=[])
+    recording.facts = structs.replace(run.facts, test_actions=ActionsOfTest(), settled_checks=[])
     recording.results = Results(scenario=ScenarioRow(outcome=outcome, sentence="said"))
     results = judge(recording)
     save_results(run.folder, results)

@@ -50,7 +50,7 @@ def test_a_crash_is_named_by_its_message_and_version(version, message, is_known)
 
 
 @pytest.mark.parametrize(
-    ("reads", "last", "is_excused"),
+    ("reads", "last", "is_exempt"),
     [
         ("local", make_operation(30, "read", 1), True),
         ("linearizable", make_operation(30, "read", 1), False),
@@ -60,14 +60,14 @@ def test_a_crash_is_named_by_its_message_and_version(version, message, is_known)
         ("local", make_operation(30, "read", 9, process=LAST_READS[0]), False),
     ],
 )
-def test_options_for_local_reads_excuse_only_stale_reads(reads, last, is_excused):
+def test_options_for_local_reads_excuse_only_stale_reads(reads, last, is_exempt):
     history = History([make_operation(10, "write", 1), make_operation(20, "write", 2), last])
     config = Config(reads=reads, settings=StoredSettings(system="etcd"))
-    assert is_due_to_local_reads(Result(Valid.NO, "register", ""), history, config) == is_excused
+    assert is_due_to_local_reads(Result(Valid.NO, "register", ""), history, config) == is_exempt
 
 
 @pytest.mark.parametrize(
-    ("checker", "anomalies", "is_excused"),
+    ("checker", "anomalies", "is_exempt"),
     [
         ("wire", ["stale-read"], True),
         ("wire", ["stale-read", "acked-not-committed"], False),
@@ -76,7 +76,7 @@ def test_options_for_local_reads_excuse_only_stale_reads(reads, last, is_excused
         ("revision-reads", ["stale"], False),
     ],
 )
-def test_local_reads_excuse_no_lost_write(checker, anomalies, is_excused):
+def test_local_reads_excuse_no_lost_write(checker, anomalies, is_exempt):
     config = Config(reads="local", settings=StoredSettings(system="etcd"))
     result = Result(Valid.NO, checker, "", {"anomalies": dict.fromkeys(anomalies, 1)})
-    assert is_due_to_local_reads(result, History([]), config) == is_excused
+    assert is_due_to_local_reads(result, History([]), config) == is_exempt

@@ -231,7 +231,7 @@ IDLE_CUT = FaultRecord("cut", is_named=True, receipt=ReceiptRow("inconclusive", 
     [
         (skip("its trigger never fired"), "the fault kill-leader was not injected: its trigger never fired"),
         (skip("the run ended", never_due=True), "the fault kill-leader was not injected: the run ended"),
-        (make_fault("full-disk", "inconclusive"), "the fault full-disk met nothing: the evidence"),
+        (make_fault("full-disk", "inconclusive"), "the fault full-disk had no effect: the evidence"),
     ],
 )
 def test_a_fault_that_met_nothing_makes_a_run_unknown_only_if_the_user_named_it(tmp_path, fault, cause):

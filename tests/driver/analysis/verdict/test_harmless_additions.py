@@ -17,7 +17,7 @@ from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.faults.registry import fault_kind
 from raftmon.driver.storage.fault_record import FaultOwner, FaultRecord
 from raftmon.driver.storage.final_check import Duty, Evidence, FinalCheck, VoterCheck
-from raftmon.driver.storage.results import ExitKind, ExitRow, Liberties
+from raftmon.driver.storage.results import ActionsOfTest, ExitKind, ExitRow
 from tests.driver.analysis.verdict.test_verdict_assembly import Run
 
 pytestmark = pytest.mark.slow
@@ -38,7 +38,7 @@ class Case(Run):
         facts.final_check = FinalCheck(
             began_ns=facts.ended_ns, waited_s=60, voters=dict.fromkeys(NODES, WORKING), has_read=True
         )
-        facts.liberties = Liberties(ran_workload=True) if is_test else None
+        facts.test_actions = ActionsOfTest(ran_workload=True) if is_test else None
 
     def add_rule(self, name, node, **counts):
         counts = {"packets": 9, "hits": 0, "bytes": 0, "errors": 0, **counts}

@@ -12,7 +12,7 @@ from raftmon.driver.run.faults.registry import fault_kind
 from raftmon.driver.storage.fault_record import CutPeriod
 from raftmon.driver.storage.final_check import Duty, FinalCheck, VoterCheck
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import ExitKind, ExitRow, FinalReads, Liberties, RunFacts
+from raftmon.driver.storage.results import ActionsOfTest, ExitKind, ExitRow, FinalReads, RunFacts
 from raftmon.setup.util.events import (
     MemberChanged,
     NodeKilled,
@@ -157,7 +157,7 @@ def test_a_test_that_changes_data_expects_only_later_crashes_on_that_link(failur
         "rules": {"r1": {"hits": 1, "changed": 1, "first_change_ns": changed_at_s * S}},
         "rule_windows": [{"name": "r1", "hits": 1, "hit_links": ["n1->n2"]}],
     }
-    assert judged(seen={**failure, "liberties": Liberties()}, monitor=monitor)[0] is valid
+    assert judged(seen={**failure, "test_actions": ActionsOfTest()}, monitor=monitor)[0] is valid
 
 
 @pytest.mark.parametrize(("exit_s", "valid"), [(1.5, Valid.NO), (2.5, None), (4, Valid.NO)])

@@ -14,9 +14,9 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import options_of
 from raftmon.driver.storage.incidents import Incident, Phase, PhaseKind
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.storage.results import Liberties
-from raftmon.driver.testing.launch import ScriptConfig, _format_plugin_options
-from raftmon.driver.trials.rows import summarize_results
+from raftmon.driver.storage.results import ActionsOfTest
+from raftmon.driver.testing.command.launch import ScriptConfig, _format_plugin_options
+from raftmon.driver.tools.trials.rows import summarize_results
 from raftmon.setup.errors import InputError
 from tests.driver.analysis.verdict.test_checks import check_again
 from tests.driver.analysis.verdict.test_verdict_assembly import Run, outcome
@@ -168,7 +168,7 @@ def test_a_run_without_requests_decides_nothing(run):
 @pytest.mark.parametrize(("ran_workload", "verdicts"), [(True, [Valid.NO]), (False, [])])
 def test_a_test_is_checked_if_it_ran_a_workload(run, ran_workload, verdicts):
     hold_answers(run)
-    run.facts.liberties = Liberties(ran_workload=ran_workload)
+    run.facts.test_actions = ActionsOfTest(ran_workload=ran_workload)
     results = run_checks(Recording.so_far(run.folder, run.facts), (), ["outage-limit"]).results
     assert [result.valid for result in results] == verdicts
 

@@ -57,7 +57,7 @@ def test_rules_that_were_not_asked_are_said(tmp_path):
         result = Invariants(connection).check(None)
     assert meta["complete"] is False
     assert result.details["not_asked"] == (
-        "17 of 24 per-node rules were not checked: a connection was open before the record began"
+        "17 of 24 per-node properties were not checked: a connection was open before the record began"
     )
     assert result.details["not_asked"] in result.sentence
 

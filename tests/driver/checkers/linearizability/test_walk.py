@@ -1,4 +1,4 @@
-"""The compiled walk does step by step what the one in Python does."""
+"""The walk, interpreted and compiled: its bit sets of several words, and its calls of the model."""
 
 import random
 from dataclasses import replace
@@ -8,20 +8,27 @@ import pytest
 from raftmon.driver.checkers.linearizability.limits import Limits
 from raftmon.driver.checkers.linearizability.models import ILLEGAL, Counter, KeyValue, Model
 from raftmon.driver.checkers.linearizability.problem import lay_out
-from raftmon.driver.checkers.linearizability.walk import walk
+from raftmon.driver.checkers.linearizability.walk import LOST, Walker
 from raftmon.driver.histories.synthetic import Deed, simulate
 from raftmon.setup.speedups.loader import twin
-from tests.driver.checkers.linearizability.test_search import CASES, spoil
-from tests.driver.checkers.making import op
+from tests.driver.checkers import every_order
+from tests.driver.checkers.linearizability.test_search import CASES, hard, nearly, spoil
+from tests.driver.checkers.making import INFO, op
 from tests.support.machine import needs_compiler
 
-pytestmark = needs_compiler
+
+def walk(problem, limits):
+    return Walker(problem).run(limits)
 
 
-def compiled(*arguments, **options):
-    return twin("raftmon.driver.checkers.linearizability._walk").walk(*arguments, **options)
+def compiled(problem, limits):
+    return twin("raftmon.driver.checkers.linearizability._walk").Walker(problem).run(limits)
 
 
+BOTH = [walk, pytest.param(compiled, marks=needs_compiler)]
+
+
+@needs_compiler
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.parametrize("clients", [3, 8])
 def test_both_walks_are_the_same(name, clients):
@@ -36,9 +43,10 @@ def test_both_walks_are_the_same(name, clients):
         assert compiled(lay_out(operations, model), limits) == walk(lay_out(operations, model), limits)
 
 
+@needs_compiler
 def test_both_walks_are_the_same_where_one_operation_lasts_beside_hundreds():
     rng = random.Random(1)
-    for length in (63, 64, 65, 127, 128, 129, 400):
+    for length in (29, 30, 31, 59, 60, 61, 400):
         operations = [op(0, "add", 1000, 0, 10 * length + 20)]
         total = 0
         for number in range(length):
@@ -48,6 +56,51 @@ def test_both_walks_are_the_same_where_one_operation_lasts_beside_hundreds():
             operations.append(op(1 + number % 2, f, value, 10 * number + 5, 10 * number + 12))
         problem = lay_out(operations, Counter())
         assert compiled(problem, Limits()) == walk(lay_out(operations, Counter()), Limits())
+
+
+class _WithPings(Model):
+    """Another model with a further operation, which is always legal and changes nothing."""
+
+    def __init__(self, model):
+        self._model = model
+
+    def initial(self):
+        return self._model.initial()
+
+    def prepare(self, operation):
+        return "ping" if operation.f == "ping" else self._model.prepare(operation)
+
+    def observes(self, operation):
+        return operation == "ping" or self._model.observes(operation)
+
+    def step(self, state, operation):
+        return state if operation == "ping" else self._model.step(state, operation)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("one", BOTH)
+@pytest.mark.parametrize("name", ["cas-register", "stack"])
+def test_candidates_that_are_several_words_apart_get_the_verdict_of_every_order(name, one):
+    model, deed, initial, specification = CASES[name]
+    rng, verdicts = random.Random(name), [0, 0]
+    for _ in range(400):
+        operations = nearly(rng, deed, initial, processes=6)
+        right = every_order.explainable(operations, specification, initial)
+        verdicts[right] += 1
+        spread = []
+        for operation in operations:
+            ping = op(9, "ping", None, operation.call_ns, operation.call_ns)
+            spread += [operation, *[ping] * rng.choice([0, 14, 28, 29, 30, 59])]
+        assert one(lay_out(spread, _WithPings(model)), Limits())[0] == right, operations
+    assert min(verdicts) > 20
+
+
+def test_a_walk_that_was_given_up_restarts_like_a_new_one():
+    operations = [*hard(6), op(7, "add", 3**7, 0, None, outcome=INFO)]
+    walker = Walker(lay_out(operations, Counter()))
+    assert walker.run(Limits(), patience=1)[3] == LOST
+    walker.restart()
+    assert walker.run(Limits()) == walk(lay_out(operations, Counter()), Limits())
 
 
 def append_deed(state, rng, process):
@@ -78,7 +131,8 @@ def test_barren_states_change_no_answer():
     assert 40 < wrong < 360
 
 
-def test_a_model_is_asked_once_for_each_state_and_kind_of_operation():
+@pytest.mark.parametrize("one", BOTH)
+def test_a_model_is_asked_once_for_each_state_and_kind_of_operation(one):
     asked = []
 
     class Counting(Model):
@@ -93,17 +147,15 @@ def test_a_model_is_asked_once_for_each_state_and_kind_of_operation():
             return state + 1 if operation[0] == "up" else ILLEGAL
 
     operations = [op(n, "up" if n < 6 else "down", None, 0, 100) for n in range(8)]
-    for one in (walk, compiled):
-        asked.clear()
-        assert not one(lay_out(operations, Counting()), Limits())[0]
-        assert len(asked) == len(set(asked)) > 6
+    assert not one(lay_out(operations, Counting()), Limits())[0]
+    assert len(asked) == len(set(asked)) > 6
 
 
-def test_what_a_model_raises_comes_out_of_both():
+@pytest.mark.parametrize("one", BOTH)
+def test_what_a_model_raises_comes_out_of_the_walk(one):
     class Broken(Counter):
         def step(self, state, operation):
             raise ZeroDivisionError("the model's own")
 
-    for one in (walk, compiled):
-        with pytest.raises(ZeroDivisionError, match="own"):
-            one(lay_out([op(0, "add", 1, 0, 1)], Broken()), Limits())
+    with pytest.raises(ZeroDivisionError, match="own"):
+        one(lay_out([op(0, "add", 1, 0, 1)], Broken()), Limits())

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.driver.cli import reckon, run_options
+from raftmon.driver.cli import run_options
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import host_configs
@@ -17,6 +17,7 @@ from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import options_of, replayed
 from raftmon.driver.run.spec import ClusterSpec, LoadSpec
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.tools.compare.commands import reckon
 from raftmon.driver.workloads.base import Call
 from raftmon.driver.workloads.values import RegisterWorkload
 from raftmon.setup.errors import InputError

@@ -13,6 +13,7 @@ from collections import Counter, defaultdict
 import pytest
 
 from raftmon.driver.run.clients.fleet import ClientFleet
+from raftmon.driver.run.clients.launcher import HostLauncher
 from raftmon.driver.run.spec import ClusterSpec, LoadSpec
 from raftmon.driver.storage.recording import Recording
 from raftmon.setup.errors import InputError, RaftmonError
@@ -29,7 +30,8 @@ def fleets(tmp_path):
         topology = Topology.star(nodes, hosts) if nodes else Topology((), Topology.star(1, hosts).clients)
         spec = ClusterSpec(topology, system=str(system), system_options=dict(options))
         load = LoadSpec(clients=slots, seed="7", **rest)
-        fleet = ClientFleet(spec, load, tmp_path, lambda _host, argv, **options: subprocess.Popen(argv, **options))
+        launcher = HostLauncher(tmp_path, lambda _host, argv, **options: subprocess.Popen(argv, **options))
+        fleet = ClientFleet(spec, load, tmp_path, launcher)
         made.append(fleet)
         return fleet
 
@@ -297,5 +299,6 @@ def test_the_soft_limit_of_open_files_does_not_limit_the_clients(tmp_path):
 
     greedy = system_file(tmp_path, "def __init__(self): self.pipes = [os.pipe() for _ in range(20)]\n")
     spec = ClusterSpec(Topology.star(3), system=str(greedy))
-    with contextlib.closing(ClientFleet(spec, LoadSpec(clients=4, seed="7", rate=100), tmp_path, launch)) as fleet:
+    load = LoadSpec(clients=4, seed="7", rate=100)
+    with contextlib.closing(ClientFleet(spec, load, tmp_path, HostLauncher(tmp_path, launch))) as fleet:
         assert run_operations(fleet, 1).ok

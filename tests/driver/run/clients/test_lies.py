@@ -9,6 +9,7 @@ from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import ClientFleet
+from raftmon.driver.run.clients.launcher import HostLauncher
 from raftmon.driver.run.spec import ClusterSpec, LoadSpec
 from raftmon.setup.topology import Topology
 from tests.driver.run.clients.test_fleet import run_operations
@@ -17,9 +18,8 @@ from tests.driver.run.clients.test_fleet import run_operations
 def judged(tmp_path, lie, probability, least_ok):
     options = {"lie": lie, "lie_probability": probability, "latency_ms": 0.5}
     spec = ClusterSpec(Topology.star(1), system="memory", system_options=options)
-    fleet = ClientFleet(
-        spec, LoadSpec(seed="3"), tmp_path, lambda _host, argv, **options: subprocess.Popen(argv, **options)
-    )
+    launcher = HostLauncher(tmp_path, lambda _host, argv, **options: subprocess.Popen(argv, **options))
+    fleet = ClientFleet(spec, LoadSpec(seed="3"), tmp_path, launcher)
     try:
         assert run_operations(fleet, least_ok).ok > 100
     finally:

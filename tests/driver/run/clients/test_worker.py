@@ -98,7 +98,7 @@ def test_after_an_unknown_outcome_the_process_id_is_retired_and_the_connection_i
     assert len(script.connections) == 2
     assert script.connections[0].closed == 1
     assert [call[0] for call in script.calls] == [1, 1, 5]
-    assert worker.session.process == SLOT + TOTAL
+    assert worker.session.recorder.process == SLOT + TOTAL
 
 
 def test_nothing_is_ever_sent_again_whatever_the_error(tmp_path):

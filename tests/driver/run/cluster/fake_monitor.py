@@ -83,6 +83,9 @@ class FakeMonitor:
     def node(self, name, pid, started):
         self.signals.know(name, pid, started)
 
+    def keep_paused(self, node, *, on):
+        self.signals.keep_paused(node, on=on)
+
     def take_acts(self):
         return asdict(self.signals.take_acts())
 

@@ -13,6 +13,7 @@ import time
 from dataclasses import asdict
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import psutil
 import pytest
@@ -23,7 +24,7 @@ from raftmon.driver.run.faults.holding_target import HoldingTarget
 from raftmon.driver.run.faults.nodes import KillFault, PauseFault
 from raftmon.driver.run.spec import ClusterSpec
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.testing.observed_cluster import ObservedCluster
+from raftmon.driver.testing.fixtures.observed_cluster import ObservedCluster
 from raftmon.monitor.rules import node_signals
 from raftmon.monitor.rules.actions.kinds import Kill, Pause
 from raftmon.setup.errors import InputError, RaftmonError
@@ -55,7 +56,10 @@ class Game:
         self.cluster = ObservedCluster(ClusterSpec(Topology.star(3)), RunFolder(folder), adapter=adapter)
         self.cluster.network = SimpleNamespace(popen=lambda _host, argv, **how: subprocess.Popen(argv, **how))
         self.cluster.monitor = SimpleNamespace(
-            node=self._know, take_acts=lambda: asdict(self.signals.take_acts()), add_all=lambda *_: []
+            node=self._know,
+            keep_paused=lambda node, on: self.signals.keep_paused(node, on=on),
+            take_acts=lambda: asdict(self.signals.take_acts()),
+            add_all=lambda *_: [],
         )
         self.cluster._make_nodes()
         for node in self.cluster.node_processes:
@@ -198,6 +202,59 @@ def test_reviving_ends_the_pauses_of_rules_only(game):
     game.cluster.pause("n2")
     game.cluster.revive()
     assert (game.cluster.stopped("n1"), game.cluster.stopped("n2")) == (False, True)
+
+
+@pytest.fixture
+def begin_timed_pause(game, monkeypatch):
+    """Return a function that lets a rule pause n1 for a time, and returns the function that ends this time."""
+
+    def pause():
+        with monkeypatch.context() as patch:
+            patch.setattr(node_signals.threading, "Timer", timer := Mock())
+            game.signals.act(Pause("n1", 100), "n1", "r2", 0)
+        _, resume, arguments = timer.call_args.args
+        return lambda: resume(*arguments)
+
+    return pause
+
+
+@pytest.mark.parametrize("is_rule_first", [True, False])
+def test_the_end_of_a_rules_pause_leaves_a_node_to_the_fault_that_holds_it(game, begin_timed_pause, is_rule_first):
+    fault = HoldingTarget(game.cluster, Holder("f1"))
+    end_rule = begin_timed_pause() if is_rule_first else None
+    fault.pause("n1")
+    (end_rule or begin_timed_pause())()
+    assert [act.what for act in game.signals.acts] == ["paused"]
+    assert game.cluster.stopped("n1")
+
+    fault.resume("n1")
+    assert not game.cluster.stopped("n1")
+
+
+@pytest.mark.parametrize("requested", [None, "n1"], ids=["ctl heal", "ctl start"])
+def test_a_users_request_leaves_a_paused_node_to_the_fault_that_holds_it(game, requested):
+    fault = HoldingTarget(game.cluster, Holder("f1"))
+    fault.pause("n1")
+    game.pause_by_rule("n1")
+    game.signals.request_start(requested)
+    assert game.cluster.stopped("n1")
+    fault.resume("n1")
+    assert not game.cluster.stopped("n1")
+
+    game.pause_by_rule("n1")
+    game.signals.request_start(requested)
+    assert not game.cluster.stopped("n1")
+
+
+def test_a_rules_pause_that_outlasts_a_fault_still_ends(game, begin_timed_pause):
+    fault = HoldingTarget(game.cluster, Holder("f1"))
+    fault.pause("n1")
+    end_rule = begin_timed_pause()
+    fault.resume("n1")
+    assert game.cluster.stopped("n1")
+
+    end_rule()
+    assert not game.cluster.stopped("n1")
 
 
 def test_a_crash_has_its_own_time_and_not_that_of_the_question(game):

@@ -9,6 +9,7 @@ import pytest
 
 from raftmon.adapters.hooks import CRASH
 from raftmon.driver.run.faults.disks import BriefPowerCut, PowerCut
+from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.util.marked_values import mark_value
 from tests.driver.run.faults.fake_target import FakeTarget
 
@@ -24,7 +25,7 @@ def cut_power(folder, adapter, content, fault_class=PowerCut):
     target = FakeTarget()
     target.adapter = adapter
     target.disk("n2").backing = folder
-    fault = fault_class("power-cut", "n2", 0, 0)
+    fault = fault_class("power-cut", "n2", CutShare())
     fault.start(target, Random(0))
     return fault.receipt(target)
 

@@ -34,6 +34,12 @@ def test_a_power_cut_kills_all_its_nodes_before_any_disk_is_cut(target):
     assert sorted(target.log[6:]) == ["start n1", "start n2", "start n3"]
 
 
+def test_a_power_cut_that_waits_for_a_sync_stalls_it_until_the_node_is_dead(target):
+    target.disk("n2").calls = 1
+    _fault("power-cut", node="n2", wait="60s").start(target, Random(1))
+    assert target.log == ["n2 ill", "kill n2", "n2 healthy", "cut n2 keep 0 torn 0"]
+
+
 def test_a_power_cut_of_nodes_that_are_dead_is_unavailable(target):
     target.dead = {"n2"}
     with pytest.raises(Unavailable):
@@ -56,7 +62,7 @@ def test_a_node_that_lives_without_serving_is_started_again_when_its_disk_is_wel
     fault = _fault("disk-error", node="all")
     fault.start(target, Random(1))
     target.deaf = {"n1", "n2"}
-    target.disks["n2"].calls = 1
+    target.disk("n2").calls = 1
     fault.stop(target)
     assert target.log[-3:] == ["n3 healthy", "kill n2", "start n2"]  # no call of n1 failed
     assert target.dead == set()
@@ -83,7 +89,7 @@ def test_the_heal_of_a_slow_disk_kills_no_node(target):
     fault = _fault("slow-disk", node="n2", delay="forever", calls="fsync")
     fault.start(target, Random(1))
     assert target.disks["n2"].behaviour == DiskBehaviour(stall=("fsync",))
-    target.disks["n2"].calls = 1
+    target.disk("n2").calls = 1
     target.deaf = {"n2"}
     fault.stop(target)
     assert target.log == ["n2 ill", "n2 healthy"]
@@ -123,6 +129,8 @@ def test_a_failing_disk_fails_the_calls_that_are_named(target):
     ("name", "options", "words"),
     [
         ("power-cut", {"keep": "2"}, "keep=2 is not a probability"),
+        ("power-cut", {"disk": "xfs"}, "disk=xfs is unknown"),
+        ("power-cut", {"lose": "tail", "keep": "1"}, "leave out keep and torn"),
         ("disk-error", {"calls": "open"}, "no call 'open'"),
         ("full-disk", {"room": "much"}, "room=much is not a whole number"),
         ("slow-disk", {"delay": "soon"}, "not a duration"),

@@ -12,7 +12,7 @@ from raftmon.driver.run.cluster.members import REMOVED
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.run import Run
 from raftmon.driver.scenarios.stage import Stage
-from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
 from raftmon.monitor.rules.actions.kinds import Pause
 from raftmon.setup.util.waiting import eventually
 from tests.driver.run.cluster.simulation import Simulation

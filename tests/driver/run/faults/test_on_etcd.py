@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftmon.adapters.capabilities import Members
-from raftmon.adapters.etcd import http as etcd_http
-from raftmon.adapters.etcd.settings import CLIENT_PORT
+from raftmon.adapters.etcd.endpoint import Endpoint
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 
@@ -38,7 +37,7 @@ def test_followers_join_anew_as_learners_and_vote_in_the_end(cluster, clients, h
         followers = cluster.followers()  # the fault kills them in the background
         with cluster.fault("join-as-learners") as effect:
             assert set(effect.nodes) == set(followers)
-    members = etcd_http.call(f"{node.address}:{CLIENT_PORT}", "cluster/member/list", {}, 5.0)["members"]
+    members = Endpoint.of_node(node).post("cluster/member/list", {}, 5.0)["members"]
     assert {one["name"] for one in members if one["ID"] != before[one["name"]]} == set(effect.nodes)
     assert not any(one.get("isLearner") for one in members)
     history.assert_valid()

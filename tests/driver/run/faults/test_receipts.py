@@ -104,7 +104,7 @@ def test_a_disk_is_confirmed_by_the_calls_that_met_it() -> None:
     fault.start(target, Random(1))
     assert receipt_of(fault, target).verdict == "inconclusive"
     target.disk("n2").calls = 3
-    assert receipt_of(fault, target) == ("confirmed", "3 calls of n2 met it")
+    assert receipt_of(fault, target) == ("confirmed", "it affected 3 calls of n2")
 
 
 def test_a_receipt_that_cannot_be_asked_for_costs_nothing() -> None:

@@ -7,7 +7,7 @@ from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.run import Run
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.recording import Recording
-from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.fixtures.cluster_fixture import TestCluster
 
 
 def test_each_cut_has_its_own_period(simulation):

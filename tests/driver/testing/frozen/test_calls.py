@@ -13,7 +13,7 @@ pytestmark = [needs_clocks, pytest.mark.cluster(frozen=True)]
 
 
 def test_every_request_delivers_messages_and_is_noted_once(raft, cluster, monkeypatch):
-    monkeypatch.setattr("raftmon.driver.testing.cluster_fixture.FROZEN_TIMEOUT_S", 30.0)
+    monkeypatch.setattr("raftmon.driver.testing.fixtures.cluster_fixture.FROZEN_TIMEOUT_S", 30.0)
     client = cluster.client("n1")
     client.transact({}, {"a": 1})
     client.append("list", 2)

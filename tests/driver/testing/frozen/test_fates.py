@@ -60,7 +60,8 @@ def test_the_recording_has_a_copy_and_a_loss_that_no_packet_follows(raft):
     assert raft.messages("n3->n1")[-1].arrival == dropped.arrival == "lost"
 
 
-@pytest.mark.cluster(system="pysyncobj", attempts=3)
+# Time runs during the steps of this system. With these timers, a slow step starts no election and ends no connection.
+@pytest.mark.cluster(system="pysyncobj", election_min_ms=3000, election_max_ms=4000, silence_ms=60_000)
 def test_a_question_waits_for_the_acknowledgement_of_an_inserted_message(raft):
     for _ in range(3):
         raft.write("n1")

@@ -85,6 +85,7 @@ def test_nodes_end_start_join_and_leave(raft, cluster):
     raft.kill("n3")
     assert list_links(raft.in_flight()) == ["n1->n2 MsgApp"]
     assert raft.state("n3").role == "down"
+    assert repr(raft.state("n2")) == f"<n2 follower term {raft.term} commit {raft.index} last_index {raft.index}>"
     raft.stabilize()
     cluster.start("n3")
     time.sleep(1.2 * raft.traits.election_timeout_s[1])  # the new process's clock stands too

@@ -9,8 +9,6 @@ import pytest
 
 from raftmon.driver.analysis.verdict.invariants import RuleViolation
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.search.messages.generator import PAUSE, PctScheduler, ScheduleParameters, drawn_program
-from raftmon.driver.search.messages.systems import SEARCHED
 from raftmon.driver.testing.stepping.controlled_network import PendingOperation
 from raftmon.driver.testing.stepping.executor import (
     RecordedSteps,
@@ -22,9 +20,11 @@ from raftmon.driver.testing.stepping.executor import (
 )
 from raftmon.driver.testing.stepping.in_flight import InFlightMessages
 from raftmon.driver.testing.stepping.steps import RelativeNames, parse_steps
+from raftmon.driver.tools.search.messages.generator import PAUSE, PctScheduler, ScheduleParameters, drawn_program
+from raftmon.driver.tools.search.messages.systems import SEARCHED
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.setup.errors import InputError, RaftmonError
-from tests.driver.search.fake import FakeNetwork, FakeOperation, search_fake
+from tests.driver.tools.search.fake import FakeNetwork, FakeOperation, search_fake
 
 WRITE = ["do write n1", "give n1 n2 MsgApp t0 i0 e1", "give n2 n1 MsgAppResp t0 i1"]
 

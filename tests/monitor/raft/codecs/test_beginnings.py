@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, asked_first, guess
-from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, asked_first, guess, load_built_in
 
 _HTTP2_SETTINGS = bytes.fromhex("000006040000000000000500004000")  # of a gRPC server in Go
 _POSTGRES = b"\0\3\0\0user\0a\0\0"  # 16 bytes with their size: 0x10 is also the type of a message of ZooKeeper
@@ -60,12 +59,15 @@ OTHERS = {
 def test_other_protocols_are_claimed_by_no_codec(name: str, from_start: bool) -> None:
     start = OTHERS[name]
     for size in {*range(8, min(len(start), 64)), len(start)}:
-        claimed = guess(BUILT_IN, start[:size], from_start=from_start)
+        claimed = guess(load_built_in(), start[:size], from_start=from_start)
         assert claimed in ("foreign", None), f"{claimed.name} after {size} bytes"
 
 
 def test_the_codecs_of_the_system_under_test_are_asked_first() -> None:
-    assert asked_first(None, BUILT_IN) == BUILT_IN
-    order = [codec.name for codec in asked_first("kafka", BUILT_IN)]
-    assert order == ["kafka", *(codec.name for codec in BUILT_IN if codec.name != "kafka")]
-    assert [codec.name for codec in asked_first("zookeeper", BUILT_IN)][:2] == ["zookeeper", "zookeeper-election"]
+    assert asked_first(None, load_built_in()) == load_built_in()
+    order = [codec.name for codec in asked_first("kafka", load_built_in())]
+    assert order == ["kafka", *(codec.name for codec in load_built_in() if codec.name != "kafka")]
+    assert [codec.name for codec in asked_first("zookeeper", load_built_in())][:2] == [
+        "zookeeper",
+        "zookeeper-election",
+    ]

@@ -1,4 +1,4 @@
-"""The codec ``raft`` reads the usual names and envelopes, and leaves rules unchecked if it is in doubt."""
+"""The codec ``raft`` reads the usual names and envelopes, and leaves properties unchecked if it is in doubt."""
 
 import base64
 import contextlib

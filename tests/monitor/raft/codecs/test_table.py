@@ -14,9 +14,9 @@ import pytest
 from raftmon import codecs as public
 from raftmon.driver.cli import main
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, Output, PairTaps, guess
+from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, Output, PairTaps, guess, load_built_in
 from raftmon.monitor.raft.codecs.protobuf import Malformed
-from raftmon.monitor.raft.codecs.table import BUILT_IN, all_codecs, codec_from, codec_of
+from raftmon.monitor.raft.codecs.table import all_codecs, codec_from, codec_of
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.setup.errors import InputError
 from tests.monitor.raft.wire import Wire
@@ -102,14 +102,14 @@ def found(record: Path) -> list[tuple[str, str, int]]:
 def test_the_table_of_the_docs_is_the_table_of_the_rows() -> None:
     rows = re.findall(r"^\| `([\w-]+)` \| (.*?) \| (.*?) \| (.*?) \|$", DOCS.read_text(), re.MULTILINE)
     expected = []
-    for codec in BUILT_IN:
+    for codec in load_built_in():
         systems = ", ".join(f"`{pattern}`" for pattern in codec.systems)
         words = ["drop", "delay", "duplicate", "hold", "replay", *(["forge"] if codec.forge else [])]
         allowed = [word for word in words if word not in codec.refuses]
         possible = "all" if len(allowed) == 6 else ", ".join(allowed)
         spliced = f"by splicing: {possible}" if codec.unit else f"no: {codec.why_not}"
         expected.append((codec.name, codec.summary, systems, "yes" if codec.editable else spliced))
-    assert [row for row in rows if row[0] in {codec.name for codec in BUILT_IN}] == expected
+    assert [row for row in rows if row[0] in {codec.name for codec in load_built_in()}] == expected
 
 
 def test_a_system_has_the_codec_that_its_nodes_speak() -> None:
@@ -124,7 +124,7 @@ def test_a_system_has_the_codec_that_its_nodes_speak() -> None:
         "ovsdb": "ovsdb",
         None: None,
     }
-    assert [codec.name for codec in BUILT_IN if codec.editable] == ["etcd"]
+    assert [codec.name for codec in load_built_in() if codec.editable] == ["etcd"]
 
 
 def test_a_codec_of_a_file_reads_a_capture_from_the_command_line(mine: Path, tmp_path: Path) -> None:
@@ -146,7 +146,7 @@ def test_messages_of_a_capture_are_listed_with_a_codec_of_a_file(
 
 @pytest.mark.usefixtures("installed")
 def test_a_codec_of_an_installed_package_reads_a_capture_from_the_command_line(tmp_path: Path) -> None:
-    assert [codec.name for codec in all_codecs()] == [*(codec.name for codec in BUILT_IN), "lines"]
+    assert [codec.name for codec in all_codecs()] == [*(codec.name for codec in load_built_in()), "lines"]
     record = tmp_path / "m.sqlite"
     assert main(["decode", str(capture(tmp_path / "c.pcap")), "-o", str(record)]) == 0
     assert found(record) == [("lines", "MsgVote", 7), ("lines", "MsgApp", 7)]
@@ -259,15 +259,15 @@ def test_an_unknown_codec_is_refused_with_the_names_of_others() -> None:
 
 
 def test_an_adapter_names_the_codec_of_its_nodes() -> None:
-    assert codec_of("my-store", BUILT_IN) is None
-    found = codec_of("my-store", BUILT_IN, speaks="hashicorp-raft")
+    assert codec_of("my-store", load_built_in()) is None
+    found = codec_of("my-store", load_built_in(), speaks="hashicorp-raft")
     assert found is not None
     assert found.name == "hashicorp-raft"
-    etcd = codec_of("etcd", BUILT_IN, speaks="hashicorp-raft")
+    etcd = codec_of("etcd", load_built_in(), speaks="hashicorp-raft")
     assert etcd is not None
     assert etcd.name == "etcd", "a codec that knows the system comes first"
     with pytest.raises(InputError, match="the adapter my-store has speaks = 'paxos', which names no codec: there are"):
-        codec_of("my-store", BUILT_IN, speaks="paxos")
+        codec_of("my-store", load_built_in(), speaks="paxos")
 
 
 def test_the_packets_of_a_run_are_decoded_again_with_a_given_codec(mine, tmp_path, capsys):

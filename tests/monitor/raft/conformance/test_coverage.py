@@ -5,8 +5,9 @@ from random import Random
 import pytest
 
 from raftmon.monitor.raft.database.store import MessageStore
-from raftmon.monitor.raft.database.unsent import Coverage, Spans, continuous, unsent
+from raftmon.monitor.raft.database.unsent import Coverage, continuous, unsent
 from raftmon.monitor.raft.directory import Incarnations
+from raftmon.monitor.raft.spans import Spans
 from tests.monitor.raft.conformance.raft_model import Model
 from tests.monitor.raft.wire import message
 

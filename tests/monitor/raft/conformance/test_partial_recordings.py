@@ -80,7 +80,7 @@ def feed_violation(checks: MessageChecks, rule: str) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("rule", "intervention", "is_excused"),
+    ("rule", "intervention", "is_exempt"),
     [
         ("commit_majority", (0, tampering.FORGED, "MsgAppResp"), True),
         ("commit_majority", (1, tampering.FORGED, "MsgAppResp"), False),  # after the violation
@@ -93,13 +93,13 @@ def feed_violation(checks: MessageChecks, rule: str) -> list[str]:
     ],
 )
 def test_an_intervention_excuses_only_what_it_explains(
-    rule: str, intervention: tuple[int, str, str], is_excused: bool
+    rule: str, intervention: tuple[int, str, str], is_exempt: bool
 ) -> None:
     checks = MessageChecks(variants=variants_of())
     checks.conformance.tampering.logged = lambda: [tampering.Intervention(*intervention)]
-    assert feed_violation(checks, rule) == ([] if is_excused else [rule])
+    assert feed_violation(checks, rule) == ([] if is_exempt else [rule])
     clauses = describe_coverage(checks.summary())
-    assert any(clause.startswith(f"{rule} was not checked after a Msg") for clause in clauses) == is_excused
+    assert any(clause.startswith(f"{rule} was not checked after a Msg") for clause in clauses) == is_exempt
 
 
 @pytest.mark.parametrize(

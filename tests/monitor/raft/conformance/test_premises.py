@@ -21,7 +21,7 @@ def check(*messages, complete=True, **traits):
 
 
 def judge(*messages, **options):
-    """Return the broken rules, and the caveats."""
+    """Return the broken properties, and the caveats."""
     checks = check(*messages, **options)
     return [violation.invariant for violation in checks.conformance.violations], describe_coverage(checks.summary())
 

@@ -10,7 +10,8 @@ from pathlib import Path
 from random import Random
 
 from raftmon.monitor.packets.capture_reader import read_capture
-from raftmon.monitor.raft.codecs.table import BUILT_IN, all_codecs
+from raftmon.monitor.raft.codecs.base import load_built_in
+from raftmon.monitor.raft.codecs.table import all_codecs
 from raftmon.monitor.raft.treatment import RuleEffect, parse_treatment
 from raftmon.monitor.recorder.message_sink import MessageRecord
 
@@ -96,7 +97,9 @@ def find_violations(packets, recording="", *, is_named=False, is_own=False):
     ``is_named``: whether the user gives the nodes' names. ``is_own``: read the packets as raftmon's recorder does.
     """
     names = {f"10.{net}.{host}.2": f"n{host}" for net in (77, 78) for host in range(1, 7)} if is_named else None
-    codecs = all_codecs(["raft"]) if recording.startswith("raft") else BUILT_IN  # that codec reads only on request
+    codecs = (
+        all_codecs(["raft"]) if recording.startswith("raft") else load_built_in()
+    )  # that codec reads only on request
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "messages.sqlite")
         record = MessageRecord(path, names, live=False, codecs=codecs, is_foreign=not is_own, clock="utc")

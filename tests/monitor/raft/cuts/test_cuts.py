@@ -94,7 +94,7 @@ def test_a_foreign_capture_leaves_a_bug_unknown_that_only_missing_messages_sugge
     assert main(["decode", str(capture), "-o", str(tmp_path / "messages.sqlite")]) == 2
 
     output = capsys.readouterr().out
-    assert "per-node rules: none broken" in output
+    assert "per-node properties: none broken" in output
     assert "where a connection that was not captured would explain that n2, leader of term 2, committed" in output
 
 

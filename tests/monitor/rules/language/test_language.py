@@ -173,7 +173,7 @@ ACTION = st.one_of(
     st.builds(kinds.Duplicate, st.integers(1, 100), MS),
     st.builds(kinds.Reorder, MS),
     st.builds(kinds.Corrupt, st.integers(1, 1000), st.booleans()),
-    st.builds(kinds.Rate, st.floats(0.001, 1e9), st.integers(0, 1 << 26), st.integers(1, 1 << 26)),
+    st.builds(kinds.Rate, st.floats(0.001, 1e9), st.integers(0, 1 << 26), st.integers(1, 1 << 26), st.booleans()),
     st.builds(kinds.Replace, st.binary(min_size=1, max_size=8), st.binary(max_size=8)),
 )
 RULE = st.builds(

@@ -85,7 +85,7 @@ def _is_true_reason(checker: str, evidence: Evidence, results: dict[str, Any]) -
 
 
 def has_only_unmet_faults(results: dict[str, Any]) -> bool:
-    """Whether a run is unknown only because drawn faults never began or met nothing, which is the generator's doing."""
+    """Whether a run is unknown only because drawn faults never began or had no effect: the generator's doing."""
     undecided = {name for name, row in results.get("checkers", {}).items() if row["valid"] == "unknown"}
     if undecided - {"availability"} != {"experiment"} or results["valid"] != "unknown" or results["reasons"]:
         return False

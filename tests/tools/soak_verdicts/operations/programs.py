@@ -9,12 +9,12 @@ from dataclasses import replace
 from random import Random
 from typing import Any
 
-from raftmon.adapters.api_spec import RECREATE
-from raftmon.driver.search.api.executor import ProgramRun
-from raftmon.driver.search.api.faults import Nodes
-from raftmon.driver.search.api.generator import ProgramGenerator, draw_value
-from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, Step
-from raftmon.driver.search.api.spec_loader import declared_api
+from raftmon.adapters.api_spec import RECREATE, draw_value
+from raftmon.driver.tools.search.api.executor import ProgramRun
+from raftmon.driver.tools.search.api.faults import Nodes
+from raftmon.driver.tools.search.api.generator import ProgramGenerator
+from raftmon.driver.tools.search.api.program import FaultStep, Program, RequestStep, Step
+from raftmon.driver.tools.search.api.spec_loader import declared_api
 from tests.tools.soak_verdicts.operations.admin import Admin, require
 
 _STEPS_S = 10.0

@@ -10,12 +10,12 @@ import enum
 import random
 from dataclasses import dataclass, replace
 
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.scripts.raft.awkward.reached import Reached
 from raftmon.driver.testing.scripts.raft.situations import need_in_office
 from raftmon.driver.testing.scripts.raft.transfers import begin_transfer, fall_behind
 from raftmon.driver.testing.steering.conditions import ASKS, accepted, delivered, replication
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 
 _LARGE_PACKET = 1000
 _VALUE_BYTES = 100

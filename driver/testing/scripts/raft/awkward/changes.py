@@ -11,14 +11,14 @@ import enum
 from dataclasses import dataclass
 
 from raftmon.adapters.capabilities import Learners
-from raftmon.driver.testing.features import count_kept_entries
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.scripts.raft.awkward.reached import Reached
 from raftmon.driver.testing.scripts.raft.members import add_spare, begin_removal, start_spare
 from raftmon.driver.testing.scripts.raft.situations import replicate_to
 from raftmon.driver.testing.scripts.raft.transfers import cause_snapshot
+from raftmon.driver.testing.server_features.features import count_kept_entries
 from raftmon.driver.testing.steering.conditions import FOLLOWS, LEADS, accepted, delivered
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 
 
 class Change(enum.StrEnum):

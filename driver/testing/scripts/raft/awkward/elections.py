@@ -9,11 +9,11 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass
 
+from raftmon.driver.testing.fixtures.message_log import Message
 from raftmon.driver.testing.scripts.raft.awkward.reached import Reached
 from raftmon.driver.testing.scripts.raft.situations import commit_in_new_term, leave_orphans, stand_in_one_term
 from raftmon.driver.testing.steering.conditions import LEADS, accepted, delivered, pre_votes, replication
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 
 _TERM_GAP = 2
 """With a smaller gap, the next term of the node that is behind is no earlier than the other's current one."""
@@ -144,7 +144,7 @@ def _make_logs(raft: TestRaft, log: Log) -> tuple[str, str, str]:
 def _raise_term(raft: TestRaft, node: str, other: str, candidate: str) -> None:
     """Bring a node into a later term than ``other``. The candidate's log must be at least as good as the node's."""
     if not raft.has_pre_vote:
-        raft.get_ahead(node, other, terms=2 * _TERM_GAP)  # the other node goes on standing afterwards
+        raft.get_ahead(node, other, terms=2 * _TERM_GAP)  # the other node goes on campaigning afterwards
         return
 
     # Pre-vote keeps a node with a worse log from raising its own term, so the candidate's requests do it.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.fixtures.message_log import Message
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,1 @@
+"""The fixtures ``clients`` and ``history``, faults under load, and power cuts during writes."""

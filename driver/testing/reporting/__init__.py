@@ -1,0 +1,1 @@
+"""What pytest and ``raftmon test`` report about a test: its outcome, warnings, golden files and kept runs."""

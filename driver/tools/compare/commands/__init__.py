@@ -1,0 +1,1 @@
+"""The commands ``compare``, ``sweep`` and ``reckon``."""

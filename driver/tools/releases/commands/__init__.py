@@ -1,0 +1,1 @@
+"""The commands ``bisect``, ``upgrade-check``, ``change-check`` and ``atlas``."""

@@ -1,0 +1,1 @@
+"""``raftmon reproduce``: plays known bugs as scenarios, each on affected and on control versions."""

@@ -1,0 +1,1 @@
+"""The commands ``search``, ``explore``, ``shrink`` and ``replay``."""
