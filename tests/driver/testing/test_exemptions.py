@@ -72,7 +72,7 @@ def impatient_oracle(monkeypatch):
     monkeypatch.setattr(replication, "MAX_BEATS", 8)
     monkeypatch.setattr(replication, "_LARGE_APPEND_BYTES", 10**9)
 
-@pytest.mark.cluster(nodes=3, attempts=3)
+@pytest.mark.cluster(nodes=3, attempts=6)
 def test_refusals(raft):
     leader, follower, _ = raft.nodes
     cluster = raft.cluster
@@ -84,6 +84,8 @@ def test_refusals(raft):
     for number in range(8):
         eventually(lambda: cluster.client(follower).write(f"k{number}", "v" * 20_000) is None, "a write")
     raft.require_progress()
+    # The stall needs a conflict in the old leader's log, and the loss of its successor's first append. Both are races.
+    raft.need(False, "the old leader's log was repaired")
 
 @pytest.mark.cluster(nodes=3, attempts=3)
 def test_another_stall(raft):
@@ -106,8 +108,8 @@ def run_cases(folder, tests, *options):
     done = run_pytest(folder, HEADER + tests, "--junit-xml=results.xml", *options)
     results = {}
     for case in ElementTree.parse(folder / "results.xml").iter("testcase"):
-        (result,) = (child for child in case if child.tag != "properties")
-        results[case.attrib["name"].removeprefix("test_")] = f"{result.tag}: {result.text}"
+        outcomes = [f"{child.tag}: {child.text}" for child in case if child.tag != "properties"]
+        results[case.attrib["name"].removeprefix("test_")] = "\n".join(outcomes) or "passed"
     return done.returncode, results
 
 
