@@ -33,17 +33,22 @@ def neutral(text: str) -> str:
     return _UNSAFE.sub(lambda match: f"\\u{ord(match.group()):04x}", text)
 
 
+def one_line(text: str) -> str:
+    """Return ``text`` as ``neutral`` does, with one space in place of each run of white space."""
+    return neutral(" ".join(text.split()))
+
+
 def markdown_text(text: str) -> str:
     """Return Markdown that shows ``text`` as it is, in one line: in a paragraph, a list, a heading or a table's cell.
 
     Nothing in it becomes an element, a picture, a link with another text, a mention of a person or of an issue.
     """
-    return _MARKS.sub(_as_text, _one_line(text))
+    return _MARKS.sub(_as_text, one_line(text))
 
 
 def markdown_code(text: str) -> str:
     """Return ``text`` as code in Markdown, in one line; as plain text if a table's cell could not hold the code."""
-    line = _one_line(text)
+    line = one_line(text)
     return markdown_text(text) if set(line) & {"`", "|"} or not line else f"`{line}`"
 
 
@@ -64,10 +69,6 @@ def markdown_table(columns: Sequence[str], rows: Iterable[Iterable[str]]) -> lis
 def is_web_address(address: object) -> bool:
     """Whether it is a text that begins with http:// or https:// and has no white space."""
     return isinstance(address, str) and re.fullmatch(r"https?://\S+", address) is not None
-
-
-def _one_line(text: str) -> str:
-    return neutral(" ".join(text.split()))
 
 
 def _as_text(match: re.Match[str]) -> str:

@@ -10,6 +10,7 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.messages.formatting import shorten
+from raftmon.driver.escaping import one_line
 from raftmon.driver.histories.operation import NEVER, Outcome
 from raftmon.driver.histories.outages import SESSIONS
 from raftmon.driver.storage.recording import Recording
@@ -69,11 +70,12 @@ class ClientCall:
         if self.outcome is Outcome.OK:
             return "ok" if self.result == self.value else f"ok: {_format_value(self.result)}"
         word = "failed" if self.outcome is Outcome.FAIL else "outcome unknown"
-        return f"{word}: {shorten(self.error, 2 * _SHOWN_VALUE)}" if self.error else word
+        return f"{word}: {shorten(one_line(self.error), 2 * _SHOWN_VALUE)}" if self.error else word
 
 
 def _format_value(value: Any) -> str:
-    return shorten(value if isinstance(value, str) else orjson.dumps(value).decode(), _SHOWN_VALUE)
+    is_plain_text = isinstance(value, str) and value.isprintable()
+    return shorten(value if is_plain_text else orjson.dumps(value).decode(), _SHOWN_VALUE)
 
 
 def read_calls(recording: Recording, indexes: Container[int] | None = None) -> Iterator[ClientCall]:

@@ -244,6 +244,20 @@ def test_the_command_finds_the_operation(tmp_path, capsys, options, status, text
     assert text in "".join(capsys.readouterr())
 
 
+def test_line_breaks_in_a_value_or_an_error_begin_no_line(tmp_path, capsys):
+    record(tmp_path, ask(0x123))
+    write = {"process": 0, "f": "write", "key": "k", "value": "one\ntwo", "node": "n2"}
+    call = {**write, "index": 0, "type": "invoke", "time_ns": 1}
+    end = {**write, "index": 1, "type": "info", "time_ns": 2, "error": "502:\n<h1>Bad Gateway</h1>\n"}
+    (tmp_path / "history.jsonl").write_text(f"{json.dumps(call)}\n{json.dumps(end)}\n")
+
+    assert main(["messages", str(tmp_path), "--trace", "op:0"]) == 0
+
+    output = capsys.readouterr().out
+    assert "outcome unknown: 502: <h1>Bad Gateway</h1>\n" in output
+    assert r'op:0, write k "one\ntwo" through n2' in output
+
+
 def test_a_page_traces_the_remarkable_operations_and_draws_a_conflict_as_an_answer(tmp_path, monkeypatch):
     monkeypatch.setattr(operation_traces, "MAX_TRACES", 60)
     ordinary = [("read", "n1", at_ms, at_ms + 2, "ok") for at_ms in range(200)]
