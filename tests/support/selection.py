@@ -2,7 +2,8 @@
 
 ``make test`` runs every fast test, and the other tests that are listed here. All remaining tests get the marker
 ``extended``. A listed or fast test stays out of ``make test`` if it or its file has that marker.
-Those of ``LONG`` also get the marker ``long``. ``make which TESTS=PATH`` shows the result.
+Those of ``LONG``, and the cases that ``SAMPLES`` leaves out, also get the marker ``long``.
+``make which TESTS=PATH`` shows the result.
 """
 
 from collections import Counter, defaultdict
@@ -63,6 +64,10 @@ LONG = (
     # CI tries the directed tests on the toy's mutants, on the examples and on etcd.
     "tests/mutants/test_legal_variants.py::test_a_legal_variant_keeps_the_rules",
     "tests/mutants/test_legal_variants.py::test_a_faulty_twin_breaks_its_rule",
+    "tests/mutants/test_legal_variants.py::test_a_majority_that_answers_no_read_fails",
+    "tests/mutants/test_toy_mutants.py::test_the_same_tests_reach_the_bugs_and_pass_if_they_are_off",
+    "tests/mutants/test_toy_mutants.py::test_a_response_to_an_earlier_append_does_not_show",
+    "tests/mutants/test_toy_mutants.py::test_an_awkward_state_names_a_voter",
     "tests/mutants/real/test_plugin.py::test_a_bug_is_caught_by_the_test_that_reached_it_in_the_control",
     # CI restarts nodes of Galera that catch up without a full copy.
     "tests/adapters/galera/test_state_transfer.py",
@@ -74,12 +79,15 @@ LONG = (
     f"{_SCRIPT_ON}[galera",
     f"{_SCRIPT_ON}[rabbitmq",
     f"{_SCRIPT_ON}[zookeeper",
+    # CI tries Kafka in one run, and in a capture of random requests.
+    "tests/adapters/contract/test_systems.py::test_the_system_keeps_every_promise[kafka",
+    "tests/driver/run/test_kafka.py::test_a_controller_is_replaced_while_clients_work",
+    "tests/driver/tools/captures/test_kafka.py::test_a_real_broker",
     # CI tries the sharded server with its other layouts.
     "tests/examples/test_shards.py::test_a_bug_in_one_group_is_named_with_that_group[field",
     "tests/examples/test_shards.py::test_a_bug_in_one_group_is_named_with_that_group[path",
     "tests/examples/test_shards.py::test_a_broken_rule_names_the_group_of_the_keys",
-    # CI tries the frozen examples on the default etcd. These tests build etcd 3.6, with and without seeded bugs.
-    "tests/examples/test_frozen.py::test_an_example_gives_its_transcript[long-",
+    # CI tries frozen examples on the default etcd. This test builds etcd 3.6 with seeded bugs.
     "tests/examples/test_frozen.py::test_a_seeded_bug_changes_a_transcript",
     # CI tries some cells of the table of bugs and entrances.
     "tests/entrances/test_table.py::test_a_bug_is_reported[long-",
@@ -87,8 +95,61 @@ LONG = (
     "tests/entrances/test_table.py::test_all_entrances_have_equal_checks_and_verdicts[long-",
     # CI installs and runs raftmon without root in `make test-as-user`.
     "tests/setup/test_unprivileged.py",
+    # CI tries the three jobs from a wheel.
+    "tests/setup/test_wheel.py::test_the_workflow_for_ci_does_what_it_says",
+    # CI runs the script `features` on the default etcd, which has known bugs too.
+    "tests/driver/testing/test_features.py::test_an_old_release_shows_its_known_bugs_and_no_failure",
+    # CI tries the live page's controls without servers, and the other pages in the browser.
+    "tests/driver/tools/serve/test_live_cluster.py",
+    # CI tries Dask without TLS.
+    "tests/driver/tools/trials/test_dask_tls.py::test_the_guides_scheduler_and_worker_execute_a_sweep",
+    # CI tries a smaller application.
+    "tests/examples/test_applications.py::test_patroni_fails_over",
+    # CI runs the guides' code, and checks the types of the source.
+    "tests/examples/test_types.py::test_mypy_accepts_the_guides",
+    # In CI, pytest-xdist compares the collections of its workers.
+    "tests/support/test_selection.py::test_each_collection_has_the_same_tests_in_the_same_order",
 )
 """Prefixes of the tests of ``make test-long``, for which CI has no time."""
+
+SAMPLES = {
+    "tests/driver/run/test_names_and_periods.py::test_timeline_and_lane_show_the_same_downtime_and_pause": (
+        "halt_by_rule",
+        "halt_in_test",
+    ),
+    "tests/driver/run/test_user_rules.py::test_a_rule_that_lasts_to_the_end_leaves_the_run_valid": ("hold", "python"),
+    "tests/driver/scenarios/test_scenario.py::test_every_kind_of_scenario_runs_as_it_is": (
+        "lost-write",
+        "stuck",
+        "upgrade",
+    ),
+    "tests/driver/tools/captures/test_http.py::test_real_servers": ("etcd",),
+    "tests/driver/tools/compare/test_ranking.py"
+    "::test_equal_settings_are_called_different_in_at_most_one_comparison_of_twenty": ("ab-1-", "abc-1-draw_ticks"),
+    "tests/driver/tools/trials/test_interrupted.py::test_an_attempt_ends_with_its_cluster": ("--jobs",),
+    "tests/entrances/test_additions.py::test_harmless_additions_change_no_pass": ("3-", "6-"),
+    "tests/examples/test_frozen.py::test_an_example_gives_its_transcript": (
+        "etcd-test_checkquorum",
+        "etcd-test_figure_8e",
+        "etcd-test_snapshot_succeed_via_app_resp",
+        "etcd-test_campaign_learner_must_vote",
+    ),
+    "tests/examples/test_lines.py::test_clients_and_nodes_understand_each_other": ("js",),
+    "tests/examples/test_register.py::test_the_tutorial": ("nats",),
+    "tests/examples/test_speaks_raft.py::test_its_messages_are_ruled": ("codec0",),
+    "tests/mutants/test_toy_mutants.py::test_the_directed_test_names_the_bug": (
+        "commits_old_term",
+        "never_syncs",
+        "reads_without_quorum",
+        "votes_twice",
+    ),
+    "tests/setup/test_wheel.py::test_everything_works_from_a_wheel_in_a_folder_with_names_like_ours": ("caller",),
+    "tests/tools/soak_verdicts/test_fixed_seeds.py::test_nothing_that_raftmon_says_is_wrong": (
+        "a partition and a pause",
+        "another system loses its leader",
+    ),
+}
+"""For tests with many costly cases, the prefixes of the cases that CI runs. ``make test-long`` has the others."""
 
 REPEATED = (
     "tests/monitor/",
@@ -110,8 +171,13 @@ class Target(NamedTuple):
     reason: str
 
 
+def is_outside_sample(test_id: str) -> bool:
+    function, _, case = test_id.partition("[")
+    return function in SAMPLES and not case.startswith(SAMPLES[function])
+
+
 def choose_target(test_id: str, markers: set[str]) -> Target:
-    if test_id.startswith(LONG):
+    if test_id.startswith(LONG) or is_outside_sample(test_id):
         return Target("test-long", "listed in tests/support/selection.py")
     if excluding := markers & {"extended", "browser", "compiled", "programs", "root"}:
         return Target("test-rest", f"marked {min(excluding)}")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.selection import LONG, ON_ETCD, REPEATED, WITHOUT_SERVERS, choose_target
+from tests.support.selection import LONG, ON_ETCD, REPEATED, SAMPLES, WITHOUT_SERVERS, choose_target
 
 ROOT = Path(__file__).parents[2]
 
@@ -102,12 +102,15 @@ def read_selection(target):
 def test_the_selections_are_the_whole_collection():
     basic, _ = collect("-m", read_selection("test"))
     rest, total = collect("-m", read_selection("test-rest"))
-    long, _ = collect("-m", read_selection("test-long"), *{prefix.partition("::")[0] for prefix in LONG})
+    files = {prefix.partition("::")[0] for prefix in (*LONG, *SAMPLES)}
+    long, _ = collect("-m", read_selection("test-long"), *files)
 
     repeated = set(basic) & set(rest)
     assert len(basic) + len(rest) + len(long) - len(repeated) == len({*basic, *rest, *long}) == total
     assert {next(filter(test.startswith, REPEATED), test) for test in repeated} == set(REPEATED)
-    assert [prefix for prefix in LONG if not any(test.startswith(prefix) for test in long)] == []
+    assert [prefix for prefix in (*LONG, *SAMPLES) if not any(test.startswith(prefix) for test in long)] == []
+    sampled = [f"{function}[{case}" for function, cases in SAMPLES.items() for case in cases]
+    assert [prefix for prefix in sampled if not any(test.startswith(prefix) for test in rest)] == []
     listed = [*WITHOUT_SERVERS, *(prefix for prefixes in ON_ETCD.values() for prefix in prefixes)]
     assert [prefix for prefix in listed if not any(test.startswith(prefix) for test in basic)] == []
 
