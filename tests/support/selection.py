@@ -143,7 +143,6 @@ SAMPLES = {
         "reads_without_quorum",
         "votes_twice",
     ),
-    "tests/setup/test_wheel.py::test_everything_works_from_a_wheel_in_a_folder_with_names_like_ours": ("caller",),
     "tests/tools/soak_verdicts/test_fixed_seeds.py::test_nothing_that_raftmon_says_is_wrong": (
         "a partition and a pause",
         "another system loses its leader",
