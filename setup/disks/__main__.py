@@ -6,6 +6,7 @@ the requests of ``NodeDisk``, such as ``{"op": "cut", "keep": 0, "torn": 0}``.
 
 from __future__ import annotations
 
+import errno
 import io
 import logging
 import sys
@@ -26,6 +27,22 @@ from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
 
 _COMMIT_S = 30.0
 _ENDED_BY_SIGNAL = 8  # what fuse_main returns when SIGTERM ended its loop (fuse.h, "fuse_main_real")
+_RENAME_NOREPLACE = 1
+
+
+class _Mount(mfusepy.FUSE):  # type: ignore[misc]
+    """Takes account of two arguments of libfuse 3 that mfusepy drops."""
+
+    def truncate_fuse_3(self, path: bytes | None, length: int, file_info: Any) -> None:
+        """Pass on the descriptor of ftruncate(2), whose close sends an emptied file to the disk."""
+        name = None if path is None else path.decode(self.encoding, self.errors)
+        self.operations.truncate(name, length, file_info.contents.fh if file_info else None)
+
+    def rename_fuse_3(self, old: bytes, new: bytes, flags: int) -> Any:
+        """Refuse an exchange of two names, as a file system without it does. The kernel has checked NOREPLACE."""
+        if flags & ~_RENAME_NOREPLACE:
+            return -errno.EINVAL
+        return super().rename_fuse_3(old, new, flags)
 
 
 def _answer(filesystem: DiskFilesystem, injector: Injector, random: Random, request: dict[str, Any]) -> Any:
@@ -84,7 +101,7 @@ def main(argv: list[str]) -> int:
     threading.Thread(target=_commit, args=(filesystem,), daemon=True).start()
     options = {"attr_timeout": 0, "entry_timeout": 0, "negative_timeout": 0, "max_threads": 8}
     try:
-        mfusepy.FUSE(filesystem, mount, foreground=True, fsname="raftmon-disk", **options)
+        _Mount(filesystem, mount, foreground=True, fsname="raftmon-disk", **options)
     except RuntimeError as error:
         if str(error) == str(_ENDED_BY_SIGNAL):
             return 0

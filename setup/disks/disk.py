@@ -24,8 +24,9 @@ from typing import Any
 
 import orjson
 
+from raftmon.setup.disks.journal import GRAVEYARD
 from raftmon.setup.disks.libfuse import load_libfuse
-from raftmon.setup.disks.pages import GRAVEYARD, CutShare
+from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.forking import start_program
 

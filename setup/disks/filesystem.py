@@ -23,7 +23,8 @@ import mfusepy
 
 from raftmon.setup.disks.disk import Injector
 from raftmon.setup.disks.hidden import HiddenFiles, is_hidden
-from raftmon.setup.disks.pages import GRAVEYARD, CutShare, DirtyFile, EntryJournal
+from raftmon.setup.disks.journal import GRAVEYARD, EntryJournal
+from raftmon.setup.disks.pages import CutShare, DirtyFile
 from raftmon.setup.process.signals import is_pending
 
 MAX_HELD_BYTES = 512 << 20
@@ -247,12 +248,9 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
 
     def rmdir(self, path: str) -> None:
         """Remove an empty folder."""
-        real = self._backing_path(path)
         with self._lock:
-            was = os.stat(real)
-            os.rmdir(real)
-            self._journal.removed_folder(real, was)
-            self._hidden.remove_from_folder(was.st_ino)
+            removal = self._journal.removing(self._backing_path(path))
+            self._hidden.remove_from_folder(removal.inode)
 
     def unlink(self, path: str) -> None:
         """Remove a file's name."""
@@ -378,14 +376,15 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
             self.commit()
         return 0
 
-    def fsyncdir(self, path: str, datasync: int, fh: int) -> int:
-        """Commit the tree's changes."""
+    def fsyncdir(self, path: str | None, datasync: int, fh: int) -> int:
+        """Commit the tree's changes. ``path`` is None if the folder has been removed."""
         self._inject_delay_and_error("fsync")
         with self._lock:
             self.synced += 1
         self.commit()
-        with self._lock:
-            self._journal.settle(self._backing_path(path))
+        if path is not None:
+            with self._lock:
+                self._journal.settle(self._backing_path(path))
         return 0
 
     def settle(self) -> None:

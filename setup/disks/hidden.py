@@ -2,7 +2,7 @@
 
 libfuse finds a file by its path, even for fstat(2). So it renames such a file to ``.fuse_hiddenN``, and removes that
 name at the last close. ext4 has no such names, so neither the node nor the journal may see them.
-Limit: once the file's folder is removed too, libfuse passes on only reads, writes and syncs.
+Limit: once the file's folder is removed too, libfuse passes on only reads, writes and syncs, and fstat(2) fails.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from raftmon.setup.disks.pages import EntryJournal, TreeChange
+from raftmon.setup.disks.journal import EntryJournal, TreeChange
 
 _PREFIX = ".fuse_hidden"
 _REMEMBERED_NAMES = 256

@@ -1,4 +1,4 @@
-"""Which pages and directory entries a power cut would take: records of the page cache and of the journal.
+"""Which pages of a file a power cut would take: a record of the page cache.
 
 A write makes pages dirty. What the disk holds of such a page is kept, so that a cut can bring it back. The model is the
 one of Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014): between two syncs every dirty page may have
@@ -7,30 +7,17 @@ reached the disk or not, in any order, and a page may be torn at a sector.
 A sync sends the dirty pages to the disk, and a commit of the file system's journal makes durable what was sent, and the
 file's size. If a sync fails, the pages count as clean all the same, as in Linux (Rebello et al., "Can Applications
 Recover from fsync Failures?", USENIX ATC 2020): only another write to them makes the next sync save them.
-
-A file system's journal commits in order (ext4, XFS and btrfs all do): one commit makes everything before it durable.
-What is removed is kept in a graveyard by a hard link until then. ``commit_names`` is less than a commit: the names of
-one file, which is all that a program may count on after fdatasync(2). POSIX promises less again: a name is durable only
-after a sync of its folder. The journal remembers those changes too, so that each cut can choose its ``Disk``.
 """
 
 from __future__ import annotations
 
-import contextlib
 import enum
-import errno
-import itertools
-import os
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
-from functools import partial
-from pathlib import Path
+from dataclasses import dataclass, field
 from random import Random
 
 PAGE_BYTES = 4096
 SECTOR_BYTES = 512
-RENAMED = "renamed to"
-"""Marks a rename in the description of what a power cut has undone."""
 
 Reader = Callable[[int, int], bytes]
 """``read(offset, count)`` returns the file's current content, and fewer bytes at its end."""
@@ -227,171 +214,3 @@ class DirtyFile:
             truncated_bytes = max(0, len(current) - len(content))
             restored.lost_bytes += reverted_bytes + truncated_bytes
         return restored
-
-
-GRAVEYARD = ".raftmon-removed"
-"""Folder in the backing folder for removed files until the removal is durable. Hidden from the node."""
-_CHANGE_NUMBERS = itertools.count()
-
-
-@dataclass(frozen=True, slots=True)
-class TreeChange:
-    """One uncommitted change of the directory tree, and how to undo it. Paths are those of the backing folder.
-
-    ``inode`` is the changed file or folder, ``folder`` the inode of its parent. ``makes``: the file is new.
-    """
-
-    sentence: str
-    undo: Callable[[], None]
-    inode: int
-    folder: int
-    grave: Path | None = None
-    makes: bool = False
-    number: int = field(default_factory=_CHANGE_NUMBERS.__next__)
-
-
-class EntryJournal:
-    """The uncommitted changes of one disk's directory tree, oldest first. Not thread-safe: the caller holds a lock.
-
-    ``graveyard`` is a folder on the same file system as the tree.
-    """
-
-    def __init__(self, graveyard: Path) -> None:
-        self._graveyard = graveyard
-        self._changes: list[TreeChange] = []
-        self._in_unsynced_folders: list[TreeChange] = []  # committed, so that only a weaker disk than ext4 loses them
-        self._count = 0
-        graveyard.mkdir(parents=True, exist_ok=True)
-
-    def __len__(self) -> int:
-        return len(self._changes)
-
-    def created(self, path: Path) -> None:
-        """Record that a file, symbolic link or hard link was created at ``path``."""
-        inode = _inode(path)
-
-        def undo() -> None:
-            if _inode(path) == inode:
-                path.unlink()
-
-        self._changes.append(TreeChange(f"{path.name} created", undo, inode, _inode(path.parent), makes=True))
-
-    def made_folder(self, path: Path) -> None:
-        """Record that a folder was created at ``path``."""
-
-        def undo() -> None:
-            try:
-                path.rmdir()
-            except OSError as error:
-                # A folder stays if it has a file whose rename could not be undone.
-                if error.errno != errno.ENOTEMPTY:
-                    raise
-
-        self._changes.append(TreeChange(f"{path.name}/ created", undo, _inode(path), _inode(path.parent), makes=True))
-
-    def removing(self, path: Path) -> TreeChange:
-        """Record the removal of the file at ``path``. Call it before the removal."""
-        inode = _inode(path)
-        grave = self._keep_hard_link(path)
-        undo = partial(os.link, grave, path, follow_symlinks=False)
-        self._changes.append(TreeChange(f"{path.name} removed", undo, inode, _inode(path.parent), grave))
-        return self._changes[-1]
-
-    def removed_folder(self, path: Path, was: os.stat_result) -> None:
-        """Record that the empty folder at ``path``, with the attributes ``was``, was removed."""
-        self._changes = [replace(change, inode=0) if change.inode == was.st_ino else change for change in self._changes]
-        undo = partial(path.mkdir, was.st_mode & 0o7777)
-        self._changes.append(TreeChange(f"{path.name}/ removed", undo, 0, _inode(path.parent)))
-
-    def renaming(self, old: Path, new: Path) -> TreeChange:
-        """Record a rename, which may replace a file or an empty folder. Call it before the rename."""
-        inode = _inode(old)
-        replaced_file: Path | None = None
-        replaced_folder_mode: int | None = None
-        if new.is_dir() and not new.is_symlink():
-            replaced_folder_mode = new.stat().st_mode
-        elif os.path.lexists(new):
-            replaced_file = self._keep_hard_link(new)
-
-        def undo() -> None:
-            """Rename back, and restore the file or folder that the rename has replaced."""
-            if _inode(new) != inode or os.path.lexists(old):  # a later change of the two was committed by itself
-                return
-            os.rename(new, old)
-            if replaced_file is not None:
-                os.link(replaced_file, new, follow_symlinks=False)
-            elif replaced_folder_mode is not None:
-                new.mkdir(replaced_folder_mode & 0o7777)
-
-        what = f"{old.name} {RENAMED} {new.name}"
-        self._changes.append(TreeChange(what, undo, inode, _inode(new.parent), replaced_file))
-        return self._changes[-1]
-
-    def cancel(self, change: TreeChange) -> None:
-        """Forget a recorded change that did not take place."""
-        self._changes = [other for other in self._changes if other.number != change.number]
-        self._in_unsynced_folders = [other for other in self._in_unsynced_folders if other.number != change.number]
-        self._discard_grave(change)
-
-    def concern(self, inode: int, *, new: bool = False) -> bool:
-        """Whether an uncommitted change affects this file or folder. ``new``: count only its creation."""
-        return any(change.inode == inode and (change.makes or not new) for change in self._changes)
-
-    def commit(self) -> None:
-        """Record a commit: all changes so far are durable."""
-        self._in_unsynced_folders += self._changes
-        self._changes.clear()
-
-    def settle(self, folder: Path | None = None) -> None:
-        """Make the committed changes in one folder, by default in all, durable on every ``Disk``."""
-        inode = folder and _inode(folder)
-        changes, self._in_unsynced_folders = self._in_unsynced_folders, []
-        for change in changes:
-            if folder is None or change.folder == inode:
-                self._discard_grave(change)
-            else:
-                self._in_unsynced_folders.append(change)
-
-    def commit_names(self, inode: int) -> None:
-        """Make the names of one file durable, and those of the folders above it. Other changes stay uncommitted."""
-        inodes = {inode}
-        previous_count = 0
-        # Add parent folders until no new one appears.
-        while len(inodes) > previous_count:
-            previous_count = len(inodes)
-            inodes |= {change.folder for change in self._changes if change.inode in inodes} - {0}  # 0: no inode
-
-        self._in_unsynced_folders += [change for change in self._changes if change.inode in inodes]
-        self._changes = [change for change in self._changes if change.inode not in inodes]
-
-    def cut(self, disk: Disk) -> list[str]:
-        """Undo the changes that this disk loses, newest first. Return their descriptions, oldest first."""
-        lost = list(self._changes)
-        if disk is not Disk.EXT4:
-            lost += [change for change in self._in_unsynced_folders if disk is Disk.POSIX or not change.makes]
-        lost.sort(key=lambda change: change.number)
-        for change in reversed(lost):
-            with contextlib.suppress(FileNotFoundError, FileExistsError, NotADirectoryError):
-                change.undo()
-        self.commit()
-        self.settle()
-        return [change.sentence for change in lost]
-
-    def _keep_hard_link(self, path: Path) -> Path:
-        self._count += 1
-        grave = self._graveyard / str(self._count)
-        os.link(path, grave, follow_symlinks=False)
-        return grave
-
-    @staticmethod
-    def _discard_grave(change: TreeChange) -> None:
-        if change.grave is not None:
-            change.grave.unlink(missing_ok=True)
-
-
-def _inode(path: Path) -> int:
-    """The number of what stands at a path, 0 if nothing does."""
-    try:
-        return path.lstat().st_ino
-    except (FileNotFoundError, NotADirectoryError):
-        return 0

@@ -20,7 +20,8 @@ if not has_libfuse():
 
 from raftmon.setup.disks.disk import DiskBehaviour, Injector
 from raftmon.setup.disks.filesystem import DiskFilesystem
-from raftmon.setup.disks.pages import GRAVEYARD, CutShare, DirtyFile, Disk, Loss
+from raftmon.setup.disks.journal import GRAVEYARD
+from raftmon.setup.disks.pages import CutShare, DirtyFile, Disk, Loss
 from raftmon.setup.util.waiting import eventually
 
 PAGE = 4096

@@ -1,17 +1,20 @@
 """A file that is removed or replaced while it is open, on a real mount: it stays usable, and its name is gone."""
 
 import contextlib
+import ctypes
+import errno
 import os
 import random
 
 import pytest
 
 from raftmon.setup.disks.disk import NodeDisk
-from raftmon.setup.disks.pages import GRAVEYARD
+from raftmon.setup.disks.journal import GRAVEYARD
 from raftmon.setup.util.waiting import eventually
 
 pytestmark = pytest.mark.net
 
+_RENAME_EXCHANGE = 2
 _NAMES = ("a", "b", "folder/a")
 _FLAGS = (0, 0, os.O_TRUNC, os.O_APPEND, os.O_EXCL, os.O_DSYNC)
 _ON_NAMES = {
@@ -118,3 +121,40 @@ def test_the_folder_of_an_open_file_can_be_removed(disk):
     os.close(descriptor)
     disk.cut()
     assert not os.listdir(disk.backing / GRAVEYARD)
+
+
+def test_a_removed_folder_can_be_synced(disk):
+    (disk.mount / "snapshot").mkdir()
+    descriptor = os.open(disk.mount / "snapshot", os.O_RDONLY)
+    (disk.mount / "snapshot").rmdir()
+
+    os.fsync(descriptor)
+
+    os.close(descriptor)
+    assert disk.cut()["entries"] == []
+
+
+def test_a_file_that_is_truncated_and_rewritten_is_whole_after_a_commit(disk):
+    (disk.mount / "vote").write_text("old")
+    _sync(disk.mount / "vote")
+    with (disk.mount / "vote").open("r+") as file:
+        file.truncate(0)
+        file.write("new")
+    # The kernel does not wait for the release of a file, which is when its data are sent to the disk.
+    eventually(lambda: _sync(disk.mount) or disk.usage()["unsynced_bytes"] == 0, "the data to be committed")
+
+    disk.cut()
+
+    assert (disk.mount / "vote").read_text() == "new"
+
+
+def test_an_exchange_of_names_is_refused_and_loses_no_file(disk):
+    paths = [disk.mount / name for name in "ab"]
+    for path in paths:
+        path.write_text(path.name)
+    renameat2 = ctypes.CDLL(None, use_errno=True).renameat2
+
+    assert renameat2(-1, bytes(paths[0]), -1, bytes(paths[1]), _RENAME_EXCHANGE) == -1
+
+    assert ctypes.get_errno() == errno.EINVAL
+    assert [path.read_text() for path in paths] == ["a", "b"]
