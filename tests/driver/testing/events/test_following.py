@@ -8,9 +8,10 @@ import textwrap
 
 import pytest
 
+from raftmon.adapters.etcd.features import background
 from raftmon.driver.testing.events import catalog
 from raftmon.driver.testing.outcomes import HasKnownBug
-from raftmon.testing import InputError, NotSetUp, RuleBroken, follow_node, needs_events
+from raftmon.testing import InputError, NotSetUp, RuleBroken, eventually, follow_node, needs_events
 from tests.mutants.edits import Edit, apply_edits
 from tests.mutants.toy import build_toy
 from tests.support.command_line import command_line
@@ -64,28 +65,33 @@ def test_an_event_without_an_effect_is_not_set_up(cluster, monkeypatch):
 
 
 @pytest.mark.net
+@pytest.mark.cluster(attempts=4)
 @needs_events("snapshot", "power-cut")
 def test_a_snapshot_that_a_power_cut_takes_back_is_the_known_bug_of_etcd(cluster, monkeypatch):
     # The default disk forgets the rename only if the cut comes before the journal's next commit.
     monkeypatch.setattr(catalog, "draw_power_cut", lambda _cluster, node: f"power-cut(node={node},disk=renames)")
+    # Further entries would let the node take a snapshot of its own before the cut. It then crashes, and loses nothing.
+    monkeypatch.setattr(background, "_PAUSE_S", 3600)
 
     def play():
         with follow_node(cluster, "follower") as node:
             node.undergo("snapshot")
             node.undergo("power-cut")
+        raise NotSetUp("the node got a second snapshot, or the disk wrote the rename back before the cut")
 
     with pytest.raises(HasKnownBug, match=r"(?s)issues/22498 .* acknowledged writes are lost"):
         play()
 
 
 @pytest.mark.net
-@pytest.mark.cluster(judge=False)
+@pytest.mark.cluster(judge=False, attempts=4)
 @needs_events("power-cut")
 def test_a_write_that_is_lost_otherwise_fails(cluster):
     def play():
         with follow_node(cluster, "follower") as node:
             node.undergo("power-cut")
-            cluster.client(cluster.leader()).write("once-1", -1)
+            eventually(lambda: cluster.client(cluster.leader()).write("once-1", -1) is None, "a write")
+        raise NotSetUp("the first write of once-1 was not acknowledged, so it may be lost")
 
     with pytest.raises(RuleBroken, match=r"1 of \d+ acknowledged writes are lost; the first is once-1"):
         play()
