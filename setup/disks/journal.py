@@ -31,7 +31,8 @@ class TreeChange:
     """One uncommitted change of the directory tree, and how to undo it. Paths are those of the backing folder.
 
     ``inode`` is the changed file or folder. ``parents`` has the inodes of the folders that held its names, by their
-    paths at that time, with that of the new name last. ``makes``: the file is new.
+    paths at that time, with that of the new name last. ``makes``: the file is new. ``undo`` raises FileExistsError or
+    FileNotFoundError if a later change of its names was committed by itself.
     """
 
     sentence: str
@@ -74,29 +75,28 @@ class EntryJournal:
         inode = _inode(path)
 
         def undo() -> None:
-            if _inode(path) == inode:
-                path.unlink()
+            _require_inode(path, inode)
+            path.unlink()
 
         self._changes.append(TreeChange(f"{path.name} created", undo, inode, _find_parents(path), makes=True))
 
     def made_folder(self, path: Path) -> None:
         """Record that a folder was created at ``path``."""
+        inode = _inode(path)
 
         def undo() -> None:
-            try:
-                path.rmdir()
-            except OSError as error:
-                # A folder stays if it has a file whose rename could not be undone.
-                if error.errno != errno.ENOTEMPTY:
-                    raise
+            _require_inode(path, inode)
+            if os.listdir(path):  # it has a file whose rename could not be undone
+                raise FileExistsError(path)
+            path.rmdir()
 
-        self._changes.append(TreeChange(f"{path.name}/ created", undo, _inode(path), _find_parents(path), makes=True))
+        self._changes.append(TreeChange(f"{path.name}/ created", undo, inode, _find_parents(path), makes=True))
 
     def removing(self, path: Path) -> TreeChange:
         """Record the removal of a file, which the caller then unlinks, or remove an empty folder and record that."""
         name = f"{path.name}/" if _is_folder(path) else path.name
         grave = self._bury(path)
-        undo = partial(_restore, grave, path)
+        undo = partial(_move_back, grave, path)
         self._changes.append(TreeChange(f"{name} removed", undo, _inode(grave), _find_parents(path), grave))
         return self._changes[-1]
 
@@ -107,11 +107,10 @@ class EntryJournal:
 
         def undo() -> None:
             """Rename back, and restore the file or folder that the rename has replaced."""
-            if _inode(new) != inode or os.path.lexists(old):  # a later change of the two was committed by itself
-                return
-            os.rename(new, old)
+            _require_inode(new, inode)
+            _move_back(new, old)
             if grave is not None:
-                _restore(grave, new)
+                _move_back(grave, new)
 
         what = f"{old.name} {RENAMED} {new.name}"
         self._changes.append(TreeChange(what, undo, inode, _find_parents(old, new), grave))
@@ -134,14 +133,15 @@ class EntryJournal:
 
     def settle(self, folder: Path | None = None) -> None:
         """Make the committed changes in one folder, by default in all, durable on every ``Disk``."""
-        synced = {_inode(folder)} if folder else set()
+        synced = folder and _inode(folder)
+        gone: set[int] = set()  # a folder that is gone for good takes its changes along: a new one may get its inode
         changes, self._in_unsynced_folders = self._in_unsynced_folders, []
         for change in _sort_newest_first(changes):
-            if folder is not None and change.folder not in synced:
+            is_orphan = any(inode in gone for _, inode in change.parents)
+            if folder is not None and change.folder != synced and not is_orphan:
                 self._in_unsynced_folders.append(change)
             elif change.grave is not None:
-                # A folder that is gone for good takes its changes along, because a new one may get its inode.
-                synced.add(_inode(change.grave))
+                gone.add(_inode(change.grave))
                 self._discard_grave(change)
 
     def commit_names(self, inode: int) -> None:
@@ -164,7 +164,7 @@ class EntryJournal:
         undone = []
         for change in _sort_newest_first(lost):
             if change.is_in_place():
-                with contextlib.suppress(FileNotFoundError, FileExistsError, NotADirectoryError):
+                with contextlib.suppress(FileNotFoundError, FileExistsError):
                     change.undo()
                     undone.append(change.sentence)
         self.commit()
@@ -193,10 +193,15 @@ class EntryJournal:
             change.grave.unlink(missing_ok=True)
 
 
-def _restore(grave: Path, path: Path) -> None:
-    if os.path.lexists(path):
-        raise FileExistsError(path)
-    os.rename(grave, path)
+def _require_inode(path: Path, inode: int) -> None:
+    if _inode(path) != inode:
+        raise FileNotFoundError(path)
+
+
+def _move_back(path: Path, former: Path) -> None:
+    if os.path.lexists(former):
+        raise FileExistsError(former)
+    os.rename(path, former)
 
 
 def _sort_newest_first(changes: list[TreeChange]) -> list[TreeChange]:

@@ -130,3 +130,32 @@ def test_a_folder_that_was_replaced_durably_gets_no_old_file(tmp_path, kind):
 
     assert disk.cut(CutShare(disk=kind), Random(0))["entries"] == []
     assert os.listdir(tmp_path / "snapshot") == ["new"]
+
+
+def test_a_file_does_not_move_back_into_a_new_folder_that_got_the_inode_of_the_old_one(tmp_path):
+    disk = DiskFilesystem(tmp_path, Injector(Random(0)))
+    disk.mkdir("/data", 0o700)
+    for number in range(10):  # until the file system uses a number again
+        disk.mkdir("/staging", 0o700)
+        disk.release("", disk.create(f"/staging/{number}", 0o600, os.O_WRONLY))
+        disk.rename(f"/staging/{number}", f"/data/{number}")
+        disk.rmdir("/staging")
+        disk.fsyncdir("/", 0, 0)
+    disk.mkdir("/staging", 0o700)
+
+    disk.fsyncdir("/", 0, 0)
+    disk.cut(CutShare(disk=Disk.RENAMES), Random(0))
+
+    assert os.listdir(tmp_path / "staging") == []
+
+
+def test_a_cut_names_only_the_changes_that_it_has_undone(tmp_path):
+    disk = DiskFilesystem(tmp_path, Injector(Random(0)))
+    disk.create("/log", 0o600, os.O_WRONLY)
+    disk.settle()
+    disk.rename("/log", "/log.1")
+    disk.mkdir("/other", 0o700)
+    disk.fsync("/log", 1, disk.create("/log", 0o600, os.O_WRONLY))  # the old file can no longer go back
+
+    assert disk.cut(CutShare(), Random(0))["entries"] == ["other/ created"]
+    assert (tmp_path / "log.1").exists()
