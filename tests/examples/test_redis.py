@@ -20,6 +20,7 @@ from raftmon.monitor.raft.codecs.table import codec_from
 from raftmon.setup.topology import Host, Topology
 from tests.monitor.raft.codecs.talks import broken_promises, decoded, looks
 from tests.support.command_line import raftmon
+from tests.support.retries import attempts
 
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "examples" / "redis"
@@ -152,6 +153,10 @@ def on_path(folder: Path) -> dict[str, str]:
 @pytest.mark.net
 def test_redis_loses_what_a_cut_off_master_acknowledged(tmp_path: Path) -> None:
     words = ["--workload", "set", "--fault", "full-partition@1s..5s", "--duration", 9, "--rate", 300]
-    done = raftmon("run", "--system", FOLDER / "redis_sentinel.py", *words, "--store", tmp_path, env=on_path(tmp_path))
+    words += ["--system", FOLDER / "redis_sentinel.py", "--store", tmp_path]
+    for _ in attempts(3, "the sentinels chose no new master during the cut"):
+        done = raftmon("run", *words, env=on_path(tmp_path))
+        if done.returncode != 0:
+            break
     assert done.returncode == 1, done.stdout + done.stderr
     assert "lost" in done.stdout

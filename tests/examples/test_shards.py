@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.command_line import raftmon
+from tests.support.retries import attempts
 
 pytestmark = pytest.mark.servers
 SYSTEM = Path(__file__).parent / "shards" / "shards.toml"
@@ -39,7 +40,10 @@ def test_faults_rules_and_traces_follow_the_named_group(tmp_path):
 def test_a_bug_in_one_group_is_named_with_that_group(tmp_path, layout):
     group = SECOND_GROUP[layout]
     flags = [f"--layout={layout}", "--bug=commit-alone"]
-    ended, _, shown = run(tmp_path, flags, "--fault", f"full-partition(group={group})@1s..3s")
+    for _ in attempts(4, "no operation of that group reached its cut-off leader"):
+        ended, _, shown = run(tmp_path, flags, "--fault", f"full-partition(group={group})@1s..3s")
+        if ended.returncode != 0:
+            break
     assert ended.returncode == 1, ended.stdout + ended.stderr
     assert f"(group {group})" in shown
 

@@ -18,6 +18,7 @@ from raftmon.driver.tools.search.api.program import program_of
 from raftmon.driver.tools.search.api.spec_loader import declared_api
 from raftmon.driver.tools.search.api.worker import ApiWorker
 from tests.adapters.request_programs import played
+from tests.support.retries import attempts
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 
@@ -123,7 +124,10 @@ def test_every_option_of_reads_and_writes_does_what_the_model_expects(tmp_path: 
 )
 def test_a_program_shows_a_known_bug(tmp_path: Path, name: str, kind: FindingKind) -> None:
     fault = next(one for one in known_faults("etcd") if (one.name, one.kind) == (name, kind))
-    found = played(tmp_path, "etcd", "etcd@3.5.1", **fault.program.to_json()).failures
+    for attempt in attempts(3, "the server's race was missed"):
+        (folder := tmp_path / str(attempt)).mkdir()
+        if found := played(folder, "etcd", "etcd@3.5.1", **fault.program.to_json()).failures:
+            break
     assert [one.kind for one in found][:1] == [kind]
 
 

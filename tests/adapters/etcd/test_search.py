@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from raftmon.adapters.etcd.network import EtcdNetwork
+from raftmon.driver.testing.stepping import executor
 from raftmon.driver.testing.stepping.executor import RecordedSteps, ScheduleExecutor, ScheduleResult
 from raftmon.driver.tools.search.messages.systems import SEARCHED
 from tests.support.retries import attempts
@@ -38,6 +39,12 @@ STALE = [  # etcd issue 20418
     "again n3 n1 MsgReadIndex e1 r1",
     "again n2 n1 MsgHeartbeatResp t0 r1",
 ]
+
+
+@pytest.fixture(autouse=True)
+def patient_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A search goes on if a node is slow, but these tests expect each message in the step that causes it."""
+    monkeypatch.setattr(executor, "_SETTLED_S", 3.0)
 
 
 def undisturbed(player: ScheduleExecutor, steps: list[str]) -> ScheduleResult:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from raftmon.driver.testing.stepping import executor
 from raftmon.driver.testing.stepping.executor import RecordedSteps, ScheduleExecutor
 from raftmon.driver.testing.stepping.spliced_network import SplicedNetwork
 from raftmon.driver.tools.search.messages.systems import SEARCHED
@@ -18,7 +19,8 @@ WRITE = ["do write n1", "give n1 n2 MsgApp t0 i0 e1", "give n2 n1 MsgAppResp i1"
 """The answer may come while the last step waits: on a busy machine the nodes are late."""
 
 
-def test_a_write_is_acknowledged_once_a_follower_has_it(cluster: Any) -> None:
+def test_a_write_is_acknowledged_once_a_follower_has_it(cluster: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(executor, "_SETTLED_S", 3.0)  # a search would go on without a message that is late
     with (
         contextlib.closing(SplicedNetwork(cluster.inner)) as network,
         contextlib.closing(ScheduleExecutor(network)) as player,

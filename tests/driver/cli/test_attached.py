@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.net, pytest.mark.servers]
 
 def test_a_cluster_of_somebody_else_is_decoded_ruled_and_asked(tmp_path):
     out = tmp_path / "out"
-    adapter = system("etcd", with_server("etcd", None, {}))
+    adapter = system("etcd", with_server("etcd", None, {"election_ms": 3000}))  # so that its leader stays
     topology = Topology.star(3, 1, transparent=True)
     spec = ClusterSpec(topology, monitored=False)
     with ExitStack() as stack:

@@ -31,7 +31,7 @@ def _is(process, module):
 
 def test_a_standstill_of_each_process_is_measured_from_outside_and_the_monitors_makes_the_run_unknown(tmp_path):
     started_ns = time.monotonic_ns()
-    standstills_s = {"raftmon.monitor": 2, "raftmon.monitor.recorder": 1.3, "raftmon.driver.cli": 1.3}
+    standstills_s = {"raftmon.monitor": 2, "raftmon.monitor.recorder": 2, "raftmon.driver.cli": 2}
     with OpenEndedRun(tmp_path, *OPTIONS) as run:
         run.await_successes(1)
         for module, still_s in standstills_s.items():

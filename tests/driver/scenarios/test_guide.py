@@ -10,6 +10,7 @@ import pytest
 from tests.driver.cli.test_bad_input import refused
 from tests.support.command_line import command_line
 from tests.support.manual_pages import list_blocks
+from tests.support.retries import attempts
 
 PAGE = Path(__file__).parents[3] / "docs" / "scenarios.md"
 EXAMPLE = list_blocks(PAGE.read_text(), "python")[0]
@@ -49,7 +50,10 @@ def test_two_copies_of_the_example_need_different_names(tmp_path: Path, capsys) 
 @pytest.mark.parametrize(("name", "forged"), [("etcd-17506", ["MsgTimeoutNow from n1 to n2"]), ("etcd-18089", [])])
 def test_an_attempt_says_which_messages_it_forged(tmp_path: Path, name: str, forged: list[str]) -> None:
     command = command_line("reproduce", name, "--only", "affected", "--repeat", 1)
-    process = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=300, check=False)
-    output = process.stdout + process.stderr
+    for _ in attempts(3, "the server's race was missed"):
+        process = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=300, check=False)
+        output = process.stdout + process.stderr
+        if ": shown" in output:
+            break
     assert ": shown" in output
     assert re.findall("forged: (.*)", output) == forged

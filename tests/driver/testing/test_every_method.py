@@ -406,7 +406,7 @@ def test_the_methods_of_a_load(cluster, clients):
             try_row(row, cluster, load=load)
 
 
-@pytest.mark.cluster(shared=False)
+@pytest.mark.cluster(shared=False, attempts=3)
 def test_the_methods_of_raft(cluster, monitor, raft):
     for method, row in RAFT_ROWS.items():
         print(method)

@@ -147,6 +147,7 @@ def test_a_follower_that_gets_no_entries_after_the_load_is_stuck(cluster, monito
     leader, follower = cluster.leader(), cluster.followers()[0]
     monkeypatch.setattr(replication, "MAX_BEATS", 8)
     monkeypatch.setattr(under_load, "is_user_rule", lambda *_: False)  # the rule stands for a faulty leader
+    monkeypatch.setattr(under_load, "_STATUS_S", 30.0)  # a follower that gives no status is left to the final check
 
     with contextlib.closing(LoadProgress(cluster)) as progress:
         with monitor.rule(f"{leader}->{follower} MsgApp drop"):
