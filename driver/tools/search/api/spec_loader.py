@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import importlib
 import importlib.util
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,7 @@ from raftmon.setup.util.file_names import has_suffix
 _ASK_S = 3.0
 _FAULTS_OF_MAJORITY = ("restart-all", "stop-all", "restart-others")
 _KEYS = ["a", "a", "b", "c"]
+_NUMBER = re.compile("[1-9][0-9]{0,17}")
 
 
 def has_registers(adapter: Adapter) -> bool:
@@ -137,7 +139,12 @@ class RegistersApi(Api):
 def _select_registers(stored: Mapping[str, Any], prefix: str) -> dict[str, tuple[Any, Any]]:
     """Return an object's cells as (value, version), from a node's store of (version, value)."""
     entries = {key: stored.get(prefix + key) for key in _KEYS}
-    return {key: (entry[1], entry[0]) for key, entry in entries.items() if entry is not None}
+    return {key: (_parse_number(entry[1]), entry[0]) for key, entry in entries.items() if entry is not None}
+
+
+def _parse_number(value: Any) -> Any:
+    """Return a number that a store has as text, as etcd's does. Any other value stays as it is."""
+    return int(value) if isinstance(value, str) and _NUMBER.fullmatch(value) else value
 
 
 def _read_registers(client: Client, prefix: str) -> dict[str, tuple[Any, Any]]:

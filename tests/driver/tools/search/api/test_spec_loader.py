@@ -38,3 +38,15 @@ def test_a_system_without_any_api_is_refused(
     Path("mine.py").write_text("API = 1\n")
     assert main(["search", "--system", "mine.py", "--only", "api"]) == 64
     assert "make it of a class with the base Api" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("stored", "is_right"), [(17, True), ("17", True), ("18", False), ("017", False), ("", False)])
+def test_a_store_may_have_a_written_number_as_text(monkeypatch, stored, is_right) -> None:
+    adapter = system("etcd")
+    monkeypatch.setattr(adapter, "contents", lambda *_: {"p1a": [5, stored]})
+    api = RegistersApi(adapter)
+    api.adapter = adapter
+
+    value, _ = api.contents(None, ["p1"])["p1"]["a"]
+
+    assert (value == 17) is is_right
