@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 import orjson
 
-from raftmon.adapters.base import Adapter
+from raftmon.adapters.base import Adapter, RedactedError
 from raftmon.adapters.capabilities import Leader
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.waiting import attempt, until
@@ -35,7 +35,7 @@ Cells = Mapping[str, tuple[Any, Any]]
 Values = Sequence[Any] | Callable[[Random], Any]
 
 
-class NotDone(Exception):
+class NotDone(RedactedError):
     """The request certainly had no effect, and its refusal says nothing about the object: it may be sent again."""
 
 

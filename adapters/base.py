@@ -21,14 +21,14 @@ from raftmon.setup.util.secret_variables import redact
 _PROGRAM = re.compile(r"[\w-]+", re.ASCII)
 
 
-class _RedactedError(Exception):
+class RedactedError(Exception):
     """An error whose text lacks the secret options. A client often passes on a server's response, or a URL."""
 
     def __str__(self) -> str:
         return redact(super().__str__())
 
 
-class Definite(_RedactedError):
+class Definite(RedactedError):
     """The operation certainly did not happen. The message is the reason (``fail`` in the history).
 
     Set ``is_mismatch`` if a compare-and-set found another value, and the server did not say what it had ``seen``. The
@@ -56,7 +56,7 @@ class NoConnection(Definite):
     """The operation did not happen, because the client had no connection to the node. The node refused nothing."""
 
 
-class Indefinite(_RedactedError):
+class Indefinite(RedactedError):
     """It is unknown whether the operation happened (``info`` in the history)."""
 
 

@@ -27,6 +27,7 @@ from raftmon.driver.testing.server_features.api_findings import (
 from raftmon.driver.tools.search.api.faults import ENDS_WELL, FAULTS, Nodes, apply_fault
 from raftmon.driver.tools.search.api.objects import ProgramObject
 from raftmon.driver.tools.search.api.program import FaultStep, Program, RequestStep
+from raftmon.setup.plugins.user_code import with_place
 
 LONGEST_S = 60.0
 """How long nodes are compared while their contents still change, or while one does not return them."""
@@ -93,7 +94,7 @@ def _read_contents(nodes: Nodes, name: str, names: Sequence[str]) -> View:
     try:
         return nodes.api.contents(nodes.host(name), names)
     except Exception as error:
-        return f"{type(error).__name__}: {short(error)}"
+        return short(with_place(error))
 
 
 def _check_object(target: ProgramObject, views: Mapping[str, View], compared: Collection[str] | None) -> Failure | None:
@@ -287,7 +288,7 @@ class ProgramRun:
             object_prefix = f"{self._name}o"
             return self._api.observe(self._nodes.hosts, object_prefix)
         except Exception as error:
-            self._note(f"nothing is observed: {type(error).__name__}: {short(error)}")
+            self._note(f"nothing is observed: {short(with_place(error))}")
             return None
 
     def _inject(self, fault: FaultStep) -> None:
@@ -297,7 +298,7 @@ class ProgramRun:
         try:
             description = apply_fault(fault, self._nodes)
         except Exception as error:
-            description = f"{fault.kind}: {type(error).__name__}: {short(error)}"
+            description = f"{fault.kind}: {short(with_place(error))}"
         self._note(f"* {description} ({time.monotonic() - began:.2f} s)")
 
         if fault.kind not in FAULTS:  # an operation, such as a compaction, disturbs no node

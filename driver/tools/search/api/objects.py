@@ -14,6 +14,7 @@ from raftmon.driver.testing.server_features.api_findings import Failure, Finding
 from raftmon.driver.testing.server_features.api_model import PossibleStates
 from raftmon.driver.tools.search.api.faults import Nodes
 from raftmon.driver.tools.search.api.program import RequestStep
+from raftmon.setup.plugins.user_code import with_place
 
 _TRIES = 6
 _CREATE_TRIES = 20
@@ -94,7 +95,7 @@ class ProgramObject:
         first = self.number % len(nodes.names)
         in_order = [*nodes.names[first:], *nodes.names[:first]]
         deadline = time.monotonic() + self.api.finds_s
-        last_error: Exception | None = None
+        last_error = ""
 
         while True:
             healthy_nodes = [node for node in in_order if nodes.is_healthy(node)]
@@ -103,13 +104,13 @@ class ProgramObject:
                 try:
                     client: ApiClient = self.api.connect(nodes.host(node), self.target)
                 except Exception as error:
-                    last_error = error
+                    last_error = with_place(error)
                 else:
                     self._node = node
                     return client
 
             if time.monotonic() > deadline:
-                raise NotDone(f"no node serves: {type(last_error).__name__}: {last_error}")
+                raise NotDone(f"no node serves: {last_error}")
             time.sleep(_RETRY_PAUSE_S)
 
     def _apply_client_events(self) -> None:
@@ -128,12 +129,12 @@ class ProgramObject:
 
     def create(self) -> None:
         """Create the object on the servers. If that fails, ``exists`` stays false."""
-        last_error: Exception | None = None
+        last_error = ""
         for _ in range(_CREATE_TRIES):
             try:
                 self.api.create(self.connected(), self.target)
             except Exception as error:
-                last_error = error
+                last_error = with_place(error)
                 self.disconnect()
                 time.sleep(_CREATE_PAUSE_S)
             else:
@@ -141,7 +142,7 @@ class ProgramObject:
                 self._tell_client_to_idle()
                 return
 
-        self.why_missing = f"{self.name} could not be created: {type(last_error).__name__}: {last_error}"
+        self.why_missing = f"{self.name} could not be created: {last_error}"
         self._note(self.why_missing)
 
     def remove(self) -> None:
@@ -186,7 +187,7 @@ class ProgramObject:
         except Exception as error:
             self.exists = False  # the old object, the new one or none may exist
             self.disconnect()
-            self.why_missing = f"{self.name} {RECREATE} -> unknown: {type(error).__name__}: {short(error)}"
+            self.why_missing = f"{self.name} {RECREATE} -> unknown: {short(with_place(error))}"
             self._note(self.why_missing)
             return
 
@@ -241,7 +242,7 @@ class ProgramObject:
                 remaining = calls[len(responses) :]
                 return _Exchange(
                     responses,
-                    summary=f"unknown after {len(responses)}: {type(error).__name__}: {short(error)}",
+                    summary=f"unknown after {len(responses)}: {short(with_place(error))}",
                     unanswered=remaining if _asks_many(client) else remaining[:1],
                     overtaken=isinstance(error, Overtaken),
                 )

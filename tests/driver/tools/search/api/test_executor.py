@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from raftmon.driver.testing.server_features.api_findings import FailureSignature, FindingKind
-from raftmon.driver.tools.search.api import executor, faults
+from raftmon.driver.tools.search.api import executor, faults, objects
 from raftmon.driver.tools.search.api.executor import ProgramResult, ProgramRun
 from raftmon.driver.tools.search.api.faults import Nodes
 from raftmon.driver.tools.search.api.program import FaultStep, program_of
-from raftmon.search import Overtaken
+from raftmon.search import NotDone, Overtaken
 from raftmon.setup.errors import InputError
 from tests.driver.tools.search.api.lossy import LossyApi, LossyClient, LossyCluster
 
@@ -303,3 +303,27 @@ def test_a_wrong_value_is_compared_with_one_that_the_model_allows(tmp_path, monk
     cluster = LossyCluster(tmp_path)
     cluster.silent_s = 1
     assert played(cluster, PUT).failures[0].text.startswith("a is x, not 1")
+
+
+@pytest.mark.parametrize("error", [ConnectionError, NotDone])
+@pytest.mark.parametrize(
+    ("owner", "method"),
+    [(LossyClient, "ask"), *((LossyApi, name) for name in ("connect", "create", "remove", "contents", "observe"))],
+)
+def test_no_error_of_a_declaration_shows_a_secret(tmp_path, monkeypatch, owner, method, error) -> None:
+    def refuse(*_):
+        raise error("502 for http://root:Zq81-made-up@n1")
+
+    monkeypatch.setenv("RAFTMON_PASSWORD", "Zq81-made-up")
+    monkeypatch.setattr(owner, method, refuse)
+    monkeypatch.setattr(LossyApi, "finds_s", 0.0)
+    monkeypatch.setattr(LossyApi, "patience_s", -1.0)  # the first look decides
+    monkeypatch.setattr(executor, "LONGEST_S", 0.0)
+    monkeypatch.setattr(objects, "_CREATE_TRIES", 1)
+    monkeypatch.setattr(objects, "_TRIES", 1)
+
+    found = played(LossyCluster(tmp_path), PUT, {"request": "recreate"})
+
+    shown = "\n".join([*found.trace, *map(str, found.failures)])
+    assert "root:$RAFTMON_PASSWORD@n1" in shown
+    assert "Zq81" not in shown
