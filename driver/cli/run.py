@@ -22,7 +22,7 @@ from raftmon.driver.cli.live_run import carry_out, drive_by_shell
 from raftmon.driver.cli.run_options import (
     add_run_command_line,
     config_of,
-    draw_seed,
+    ensure_seed,
     read_program_options,
 )
 from raftmon.driver.run.plan import make_plan
@@ -42,7 +42,7 @@ def parser(options: CommandParser) -> None:
 def main(arguments: argparse.Namespace) -> int:
     """Run, and print the results."""
     if arguments.replay is None:
-        draw_seed(arguments)
+        ensure_seed(arguments)
         config = config_of(arguments)
     else:
         from raftmon.driver.run.replay import replayed

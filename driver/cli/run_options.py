@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import secrets
 import sys
 from pathlib import Path
 from typing import Any
@@ -21,6 +20,7 @@ from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.quantities import duration_s, latency_ms, loss_percent, read_max_outage
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import join_faults
+from raftmon.driver.run.seeds import draw_seed
 from raftmon.driver.run.topologies.registry import honour_latency
 from raftmon.driver.storage.config import DEFAULT_FAULTS
 from raftmon.driver.workloads.registry import workload_names
@@ -222,10 +222,10 @@ def read_program_options(arguments: argparse.Namespace) -> dict[str, Any]:
     }
 
 
-def draw_seed(arguments: argparse.Namespace) -> None:
+def ensure_seed(arguments: argparse.Namespace) -> None:
     """Choose a seed if none was given; the command inside the sandbox must have the same."""
     if arguments.seed is None:
-        arguments.seed = secrets.token_hex(4)
+        arguments.seed = str(draw_seed())
         sys.orig_argv.extend(["--seed", arguments.seed])
 
 

@@ -48,6 +48,8 @@ def pytest_configure():
             os.environ[_SAVED + name] = value  # the workers of pytest-xdist inherit it
 
     os.environ.update(FIXED, TMPDIR=temporary)
+    if "RAFTMON_RANDOM" not in os.environ:
+        os.environ.setdefault("RAFTMON_SEED", "0")  # a short run has no write at all with about 1 seed in 100
     tempfile.tempdir = temporary
     time.tzset()
     os.umask(0o022)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import secrets
 import signal
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -18,6 +17,7 @@ from raftmon.driver.run.faults.registry import plan_schedule
 from raftmon.driver.run.faults.schedule import PlannedFault, check_triggers
 from raftmon.driver.run.run import Run
 from raftmon.driver.run.runner import prompting
+from raftmon.driver.run.seeds import draw_seed
 from raftmon.driver.storage.fault_record import FaultRecord
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.stepping.executor import ScheduleExecutor
@@ -84,7 +84,7 @@ def plan_session(config: DebugConfig) -> DebugPlan:
         if trigger != FAULT:
             parse_trigger(trigger, nodes)
 
-    seed = secrets.token_hex(4)
+    seed = str(draw_seed())
     faults = _plan_faults(config, nodes, seed)
     subject, steps = _read_subject_and_steps(config)
     if subject.system not in SYSTEMS and not is_file(subject.system):

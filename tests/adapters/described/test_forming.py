@@ -40,7 +40,7 @@ def describe(folder, *edits, **keys):
 def test_nodes_join_in_turn_and_restart_without_their_flags(tmp_path, join):
     path = describe(tmp_path, init="--found", join=join)
 
-    run = raftmon("run", "--system", path, "--fault", "kill-leader@1s..2s", "--rate", 10, "--duration", 3, cwd=tmp_path)
+    run = raftmon("run", "--system", path, "--fault", "kill-leader@2s..3s", "--rate", 20, "--duration", 4, cwd=tmp_path)
 
     assert run.returncode == 0, run.stdout + run.stderr
 

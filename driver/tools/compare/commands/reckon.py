@@ -19,7 +19,7 @@ from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.cli.arguments import CommandParser, command, duration_in
 from raftmon.driver.cli.ignored_options import warn_of_ignored
 from raftmon.driver.cli.live_run import carry_out, drive_by_shell
-from raftmon.driver.cli.run_options import draw_seed
+from raftmon.driver.cli.run_options import ensure_seed
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.topologies.registry import honour_latency
 from raftmon.driver.storage.output_kinds import RECKON_RESULTS
@@ -76,7 +76,7 @@ def parser(options: CommandParser) -> None:
 
 def main(arguments: argparse.Namespace) -> int:
     """Make the experiment; write both results."""
-    draw_seed(arguments)
+    ensure_seed(arguments)
     config = config_of(arguments)
     target = arguments.result_location
     if not target.absolute().parent.is_dir():

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from raftmon.driver.run.seeds import draw_seed
 from raftmon.driver.tools.search.engine.subject import Subject
 
 DEFAULT_SHRINK_MINUTES = 3.0
-
-
-def random_seed() -> int:
-    """Return a seed for a search that was given none."""
-    return secrets.randbits(32)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,7 +28,7 @@ class ApiSearchConfig:
 
     minutes: float = 10.0
     shrink_minutes: float = DEFAULT_SHRINK_MINUTES
-    seed: int = field(default_factory=random_seed)
+    seed: int = field(default_factory=draw_seed)
     jobs: int | None = None
     """The number of clusters. By default, it depends on the system and on the CPUs or Dask's workers."""
     dask: str | None = None

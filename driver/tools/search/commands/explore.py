@@ -10,13 +10,13 @@ raftmon explore --system pysyncobj --server pysyncobj@0.3.11 --workload set --mi
 from __future__ import annotations
 
 import argparse
-import secrets
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.cli.run_options import add_run_options, config_of
 from raftmon.driver.run.faults.schedule import join_faults
+from raftmon.driver.run.seeds import draw_seed
 from raftmon.driver.tools.search.commands.findings import parse_fault_kinds, print_exploration
 from raftmon.driver.tools.search.faults.config import CONFIRM, TRIAL_S, FaultSearchConfig
 from raftmon.driver.tools.search.faults.runner import search_faults
@@ -56,7 +56,7 @@ def _read_config(arguments: argparse.Namespace) -> FaultSearchConfig:
     if arguments.max_outage is not None:
         raise InputError("raftmon explore looks for wrong results: give --max-outage to raftmon run or raftmon sweep")
 
-    arguments.seed = arguments.seed or secrets.token_hex(4)
+    arguments.seed = arguments.seed or str(draw_seed())
     return FaultSearchConfig(
         run=config_of(arguments),
         minutes=arguments.minutes,

@@ -11,9 +11,10 @@ from pathlib import Path
 from raftmon.adapters.options import system_option
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.run.interruption import end_as_by_ctrl_c
+from raftmon.driver.run.seeds import draw_seed
 from raftmon.driver.scenarios.loader import LoadedScenario
 from raftmon.driver.testing.server_features.api_findings import FindingKind
-from raftmon.driver.tools.search.api.config import DEFAULT_SHRINK_MINUTES, ApiSearchConfig, random_seed
+from raftmon.driver.tools.search.api.config import DEFAULT_SHRINK_MINUTES, ApiSearchConfig
 from raftmon.driver.tools.search.api.records import ApiSearchResult, FoundProgram, OpenFailure
 from raftmon.driver.tools.search.api.runner import SearchListener, search_api, shrink_scenario
 from raftmon.driver.tools.search.commands.findings import SearchReport, print_finding
@@ -60,7 +61,7 @@ def _config_of(arguments: argparse.Namespace) -> ApiSearchConfig:
         upgrade_to=arguments.upgrade_to,
         minutes=arguments.minutes,
         shrink_minutes=arguments.shrink or DEFAULT_SHRINK_MINUTES,
-        seed=random_seed() if arguments.seed is None else arguments.seed,
+        seed=draw_seed() if arguments.seed is None else arguments.seed,
         jobs=arguments.jobs,
         dask=arguments.dask,
         fresh=arguments.fresh,

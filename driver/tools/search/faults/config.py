@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -10,6 +9,7 @@ from typing import Any
 
 from raftmon.adapters.registry import node_servers, system_meant, with_server
 from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.seeds import draw_seed
 from raftmon.driver.tools.search.engine.budget import MAX_SHRINK_MINUTES, check_minutes
 from raftmon.driver.tools.search.engine.report import (
     exit_status,
@@ -45,7 +45,7 @@ def trial_config(
         system=whole_path(system),
         server=with_server(system, common_server, {}).get("server"),
         servers=node_servers(system, server_of_node),
-        seed=seed or secrets.token_hex(4),
+        seed=seed or str(draw_seed()),
         codecs=tuple(map(whole_path, codecs)),
         faults="none",
         **fields,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import secrets
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -11,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.hooks import leave_backup_out
+from raftmon.driver.run.seeds import draw_seed
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.tools.search.corpus import Corpus, lock_corpus
 from raftmon.driver.tools.search.engine.budget import MAX_SHRINK_MINUTES, check_minutes
@@ -129,7 +129,7 @@ def search_messages(config: MessageSearchConfig, say: Say = say_nothing) -> Mess
     and RaftmonError if no cluster starts.
     """
     _check_system(config)
-    seed = secrets.randbelow(1 << 32) if config.seed is None else config.seed
+    seed = draw_seed() if config.seed is None else config.seed
     subject = Subject(config.system, config.server, leave_backup_out(config.options), tuple(config.codecs))
     output = Path(config.output or f"found-{subject.name}-{seed}.py")
     check_scenario_file(output)
