@@ -20,7 +20,7 @@ from typing import Any
 from pyroute2 import IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
 
-from raftmon.setup.errors import RaftmonError
+from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.network.host_names import name_hosts
 from raftmon.setup.process import sandbox
 from raftmon.setup.process.named_namespaces import NETWORK, UTS
@@ -195,7 +195,8 @@ class Network:
 
         ``options`` are passed to subprocess.Popen. No parent-death signal is set, because it depends on the *thread*
         that forked (prctl(2)): it would kill a node that a fault's thread restarted. The sandbox's pid 1 ends
-        everything instead. Raises InputError for an unknown host, RaftmonError if the command cannot be executed.
+        everything instead. Raises InputError for an unknown host or a missing program, and RaftmonError if the command
+        cannot be executed for another reason.
         """
         host = self.topology.host(host_name)
         options.setdefault("start_new_session", True)
@@ -207,4 +208,6 @@ class Network:
                 return subprocess.Popen(argv, **options)
             except OSError as error:
                 advice = "" if "/" in argv[0] else "; is it installed, and on PATH?"
-                raise RaftmonError(f"cannot start {argv[0]} on {host_name}: {error.strerror}{advice}") from error
+                is_missing = isinstance(error, FileNotFoundError) and error.filename == argv[0]  # and not the folder
+                kind = InputError if is_missing else RaftmonError
+                raise kind(f"cannot start {argv[0]} on {host_name}: {error.strerror}{advice}") from error

@@ -133,9 +133,9 @@ def test_what_cannot_be_started_or_entered_is_named():
     with Network(TOPOLOGY) as network:
         with pytest.raises(InputError, match="'n7'"):
             network.popen("n7", ["true"])
-        with pytest.raises(RaftmonError, match=r"cannot start /no/etcd on n1: No such file or directory$"):
+        with pytest.raises(InputError, match=r"cannot start /no/etcd on n1: No such file or directory$"):
             network.popen("n1", ["/no/etcd"])
-        with pytest.raises(RaftmonError, match="is it installed, and on PATH"):
+        with pytest.raises(InputError, match="is it installed, and on PATH"):
             network.popen("n1", ["no-such-etcd"])
         with pytest.raises(RaftmonError, match="no network namespace 'n7'"), in_namespace("n7"):
             pytest.fail("there is no n7")

@@ -26,7 +26,7 @@ from raftmon.driver.tools.search.engine.subject import Subject
 from raftmon.driver.tools.trials.pool import WorkerPool
 from raftmon.driver.tools.trials.sandbox_worker import SandboxWorker
 from raftmon.driver.tools.trials.worker import WorkerSite
-from raftmon.setup.errors import RaftmonError
+from raftmon.setup.errors import EXIT_USAGE, RaftmonError
 from raftmon.setup.network.namespaces import Network
 from raftmon.setup.plugins.registry import whole_path
 from raftmon.setup.process.python_child import wake_in_time
@@ -58,6 +58,7 @@ class ProgramRunner:
 
         self.clusters = clusters
         self._keeps_logs = dask is None
+        self._has_played = False
         self.pool: WorkerPool[ProgramRequest, ProgramResult] = WorkerPool(
             partial(_start_worker, subject),
             clusters,
@@ -67,11 +68,18 @@ class ProgramRunner:
         )
 
     def play(self, program: Program, patience_s: float | None = None, keep: Path | None = None) -> ProgramResult:
-        """Run a program on an idle cluster. If raftmon itself fails, the result has a failure of the kind FAILED."""
+        """Run a program on an idle cluster. If raftmon itself fails, the result has a failure of the kind FAILED.
+
+        Raises RaftmonError if the user's input lets no program run, not even with the servers' default settings.
+        """
         try:
-            return self.pool.execute(ProgramRequest(program, patience_s, keep if self._keeps_logs else None))
+            result = self.pool.execute(ProgramRequest(program, patience_s, keep if self._keeps_logs else None))
         except RaftmonError as error:
+            if error.exit_status == EXIT_USAGE and not (self._has_played or program.settings):
+                raise
             return ProgramResult([Failure(FindingKind.FAILED, str(error))], objects=len(program.objects))
+        self._has_played = True
+        return result
 
     def cancel(self) -> None:
         """Kill all clusters. ``play`` raises CancelledError from then on."""

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main
+from tests.support.command_line import raftmon
 
 EXAMPLES = Path(__file__).parents[4] / "examples"
 
@@ -50,6 +51,18 @@ def test_bad_input(
     Path("program.py").write_text(f'{text}PROGRAM = {{"finding": "all is lost", "steps": []}}\n')
     assert main(words) == 64
     assert said in capsys.readouterr().err
+
+
+@pytest.mark.sandbox
+@pytest.mark.parametrize("words", [("run",), ("search", "--only", "api", "--minutes", "1")], ids=["run", "search"])
+def test_a_missing_server_is_bad_input_and_said_once(tmp_path: Path, words: tuple[str, ...]) -> None:
+    adapter = (EXAMPLES / "systems" / "my_system.py").read_text()
+    (tmp_path / "mine.py").write_text(adapter.replace("(sys.executable,", '("no-such-server",'))
+
+    done = raftmon(*words, "--system", "mine.py", cwd=tmp_path)
+
+    assert done.returncode == 64, done.stdout + done.stderr
+    assert (done.stdout + done.stderr).count("cannot start no-such-server on n1") == 1
 
 
 def test_an_own_system_needs_a_codec_that_cuts_its_messages(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
