@@ -13,8 +13,9 @@ from typing import Any, Protocol
 
 import orjson
 
-from raftmon.adapters.base import Adapter, RedactedError
+from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Leader
+from raftmon.setup.redaction import RedactedError
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.waiting import attempt, until
 

@@ -15,17 +15,10 @@ from typing import Any, Protocol, runtime_checkable
 
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name
+from raftmon.setup.redaction import RedactedError
 from raftmon.setup.topology import Host, Topology
-from raftmon.setup.util.secret_variables import redact
 
 _PROGRAM = re.compile(r"[\w-]+", re.ASCII)
-
-
-class RedactedError(Exception):
-    """An error whose text lacks the secret options. A client often passes on a server's response, or a URL."""
-
-    def __str__(self) -> str:
-        return redact(super().__str__())
 
 
 class Definite(RedactedError):

@@ -10,7 +10,7 @@ from pathlib import Path
 import orjson
 
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.util.secret_variables import redact
+from raftmon.setup.redaction import redact
 
 _OUTCOMES = {True: "ok", False: "failed", None: "not applicable"}
 

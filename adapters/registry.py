@@ -22,7 +22,7 @@ from raftmon.setup.plugins.registry import kinds_of
 from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.shipped_files import locate
 from raftmon.setup.util.file_names import has_suffix
-from raftmon.setup.util.secret_variables import hide_value, redact
+from raftmon.setup.util.secret_variables import hide_value
 from raftmon.setup.util.shell_commands import find_option_values, replace_in_settings
 from raftmon.setup.version import read_version
 
@@ -232,8 +232,7 @@ def _create_adapter(factory: Any, options: Mapping[str, Any] | None, fixed: Mapp
         if options and not takes_options:
             raise InputError(f"the system {name} takes no options, but {', '.join(options)} was given")
         return factory(options, **fixed) if takes_options else factory(**fixed)
-    except InputError as error:
-        error.args = (redact(str(error)),)  # it may quote an option
+    except InputError:
         raise
     except Exception as error:
         raise InputError(f"the system {name} could not be made: {with_place(error)}") from error

@@ -18,9 +18,9 @@ from typing import Any
 
 from raftmon.adapters.options import format_system_option, system_option
 from raftmon.setup.errors import InputError
+from raftmon.setup.redaction import PASSWORD_VARIABLE
 from raftmon.setup.util.secret_rule import is_secret
 from raftmon.setup.util.secret_variables import (
-    PASSWORD_VARIABLE,
     hide_value,
     keep_secret,
     list_references,

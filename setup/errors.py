@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Iterable
 
+from raftmon.setup.redaction import RedactedError
 from raftmon.setup.shipped_files import locate
 
 EXIT_VALID = 0
@@ -28,7 +29,7 @@ _LETTERS_PER_TYPO = 4
 _SHORTEST_PART = 3
 
 
-class RaftmonError(Exception):
+class RaftmonError(RedactedError):
     """A failure of raftmon or of this machine. Exit status 70; the run's folder is kept."""
 
     exit_status = EXIT_INTERNAL

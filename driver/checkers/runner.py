@@ -11,7 +11,6 @@ from __future__ import annotations
 import os
 import pickle
 import time
-import traceback
 from functools import partial
 from typing import Protocol, runtime_checkable
 
@@ -23,6 +22,7 @@ from raftmon.setup.plugins.user_code import place_in_user_code, with_place
 from raftmon.setup.process.forked_call import ForkedCall, NoResult
 from raftmon.setup.process.limits import limit_memory
 from raftmon.setup.process.python_child import how_it_ended
+from raftmon.setup.redaction import format_traceback
 
 TIMEOUT_S = 60.0
 MEMORY_MB = 4000.0
@@ -104,7 +104,7 @@ def _check_catching_errors(checker: Checker, history: History) -> Result:
     except BaseException as error:  # SystemExit from a user's model must not end the others
         advice = Advice.CHECK_AGAIN if place_in_user_code(error) is None else Advice.FIX_CHECKER
         result = unknown(checker, f"unknown: the checker {checker.name} failed: {with_place(error)}", advice)
-        result.details["traceback"] = traceback.format_exc()
+        result.details["traceback"] = format_traceback()
         return result
 
 

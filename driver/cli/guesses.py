@@ -9,8 +9,8 @@ import re
 from collections.abc import Collection, Sequence
 
 from raftmon.setup.errors import suggestion
+from raftmon.setup.redaction import PASSWORD_VARIABLE
 from raftmon.setup.util.file_names import has_suffix
-from raftmon.setup.util.secret_variables import PASSWORD_VARIABLE
 
 _RULES_FILE = re.compile(r"\.py( ?@[\w.]*)?$", re.IGNORECASE)  # with or without a window
 

@@ -18,7 +18,7 @@ from typing import Any
 import orjson
 
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.util.secret_variables import redact
+from raftmon.setup.redaction import redact
 
 MAX_BYTES = 1 << 20
 """The largest value that a history takes, as JSON."""

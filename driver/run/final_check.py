@@ -22,6 +22,7 @@ from functools import partial
 from raftmon.adapters.capabilities import Hash, Inspect
 from raftmon.adapters.hooks import has_local_reads, hooks
 from raftmon.adapters.registry import has_registers
+from raftmon.driver.histories.event_writer import describe_error
 from raftmon.driver.run.clients.worker import is_refusal
 from raftmon.driver.run.cluster.acknowledgements import Acknowledgements
 from raftmon.driver.run.cluster.cluster import Cluster
@@ -326,4 +327,4 @@ def _find_backoff_end_s(cluster: Cluster) -> float:
 
 
 def _shorten(error: Exception) -> str:
-    return " ".join(str(error).split())[:_MAX_ERROR_CHARACTERS] or type(error).__name__
+    return " ".join(describe_error(error).split())[:_MAX_ERROR_CHARACTERS]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import time
-import traceback
 
 from raftmon.driver.run.cluster.disk_space import describe_shortage
 from raftmon.driver.run.interruption import find_terminal, tell
@@ -18,6 +17,7 @@ from raftmon.driver.storage.results_writer import save_results
 from raftmon.driver.storage.run_folder import FACTS, RESULTS, RunFolder
 from raftmon.setup.errors import InputError, NotFormed, RaftmonError, is_full
 from raftmon.setup.plugins.user_code import UserCodeFailed, place_in_user_code, with_place
+from raftmon.setup.redaction import format_traceback, redact
 from raftmon.setup.util import events
 from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.shell_commands import format_command
@@ -55,7 +55,7 @@ class Rescue:
             folder.hand_over()  # under sudo, the store's link "latest" may be new, and belong to root
             return
 
-        failure = events.RunFailed(error=f"{type(error).__name__}: {error}", trace=traceback.format_exc())
+        failure = events.RunFailed(error=redact(f"{type(error).__name__}: {error}"), trace=format_traceback())
         open_event_log(folder.events, "driver").record(failure)
         is_own_failure = (
             isinstance(error, RaftmonError | MemoryError) or not isinstance(error, Exception) or is_full(error)
@@ -107,7 +107,7 @@ class Rescue:
 def _describe_error(error: BaseException, folder: RunFolder) -> str:
     """Return the message for an error, with the free disk space if that may be the reason."""
     free_mb = folder.free_bytes / 1e6
-    text = str(error) or type(error).__name__
+    text = redact(str(error)) or type(error).__name__
     shortage = describe_shortage(folder)
     has_room = not shortage
     if is_full(error) and has_room:  # another disk, such as that of standard output, or a limit of this user

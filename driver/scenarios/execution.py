@@ -28,6 +28,7 @@ from raftmon.driver.testing.judging import complete_recording
 from raftmon.setup.binaries.servers import ServerMissing
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
+from raftmon.setup.redaction import redact
 
 _FORGED = "SELECT DISTINCT kind || ' from ' || source || ' to ' || target FROM forged WHERE delivered"
 
@@ -41,12 +42,12 @@ def call_play(play: Play, stage: Stage) -> PlayResult:
     except Exception as error:
         # The fixtures raise AssertionError if they wait in vain.
         if isinstance(error, CouldNotSetUp | AssertionError) and str(error):
-            return PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=str(error), mistake=False)
+            return PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=redact(str(error)), mistake=False)
         is_in_user_code = place_in_user_code(error) is not None
         return PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=with_place(error), mistake=is_in_user_code)
 
     if anomaly:
-        return PlayResult(outcome=AttemptOutcome.SHOWN, sentence=str(anomaly), mistake=False)
+        return PlayResult(outcome=AttemptOutcome.SHOWN, sentence=redact(str(anomaly)), mistake=False)
     return PlayResult(outcome=AttemptOutcome.NOT_SHOWN, sentence=None, mistake=False)
 
 

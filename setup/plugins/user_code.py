@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.setup.errors import EXIT_USAGE, RaftmonError
-from raftmon.setup.util.secret_variables import redact
+from raftmon.setup.redaction import redact
 
 _OWN = Path(__file__).parents[2]
 _PYTHON = {Path(sysconfig.get_path(name)) for name in ("stdlib", "platstdlib")}

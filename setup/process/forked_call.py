@@ -14,13 +14,13 @@ import pickle
 import select
 import signal
 import sys
-import traceback
 from collections.abc import Callable
 from functools import partial
 from typing import Generic, NoReturn, Self, TypeVar
 
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.python_child import end_with_parent, fork, how_it_ended
+from raftmon.setup.redaction import format_traceback
 
 Result = TypeVar("Result")
 
@@ -114,7 +114,7 @@ class ForkedCall(Generic[Result]):
             status = 0
         except BaseException:
             if self._prints_errors:
-                traceback.print_exc()
+                print(format_traceback(), end="", file=sys.stderr)
         finally:
             os._exit(status)  # no code of the parent may run in this process afterwards
 

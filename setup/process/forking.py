@@ -20,7 +20,6 @@ import signal
 import subprocess
 import sys
 import threading
-import traceback
 import warnings
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
@@ -29,6 +28,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from raftmon.setup.process.python_child import module_command
+from raftmon.setup.redaction import format_traceback
 
 _ARGUMENT_ADDRESSES = slice(45, 47)  # arg_start and arg_end, among the fields after the name (proc_pid_stat(5))
 _LOADED_LIBRARIES = os.environ.get("LD_PRELOAD")
@@ -90,7 +90,7 @@ def _run_in_fork(
         _close_descriptors(keep={0, 1, 2, *pass_fds})  # Popen returns in the parent when its pipe is closed here
         status = _main_by_program[program](list(arguments))
     except BaseException:
-        traceback.print_exc()
+        print(format_traceback(), end="", file=sys.stderr)
     finally:
         try:
             sys.stderr.flush()

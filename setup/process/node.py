@@ -27,8 +27,8 @@ from raftmon.setup.process.exit_codes import choose_gravest
 from raftmon.setup.process.limits import describe_size_limits
 from raftmon.setup.process.orphans import adopting_orphans
 from raftmon.setup.process.signals import is_pending
+from raftmon.setup.redaction import redact
 from raftmon.setup.shipped_files import locate
-from raftmon.setup.util.secret_variables import redact
 from raftmon.setup.util.shell_commands import describe_command
 from raftmon.setup.util.waiting import until
 

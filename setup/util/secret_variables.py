@@ -5,15 +5,13 @@ Everywhere else, a reference such as ``$RAFTMON_PASSWORD`` stands for a secret. 
 than raftmon's own, because it may come from the run of a stranger.
 
 A program's arguments can spell a secret in any way, so they are not searched: only the program's name is recorded.
-An error's text is needed, so ``redact`` takes the usual spellings out of it.
+An error's text is needed, so ``setup/redaction.py`` takes the usual spellings out of it.
 """
 
 from __future__ import annotations
 
 import base64
 import contextlib
-import functools
-import html
 import json
 import os
 import re
@@ -22,14 +20,11 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 from urllib.parse import quote, quote_plus, unquote
 
+from raftmon.setup.redaction import PASSWORD_VARIABLE, SECRET_PREFIX, SECRET_VARIABLE, list_secrets
 from raftmon.setup.util.secret_rule import LOGIN, Secret, find_secrets, replace_secrets
 
 Value = TypeVar("Value")
 
-PASSWORD_VARIABLE = "RAFTMON_PASSWORD"
-SECRET_PREFIX = "RAFTMON_SECRET_"
-
-_VARIABLE = re.compile(rf"(?:{PASSWORD_VARIABLE}|{SECRET_PREFIX})\w*", re.ASCII)
 _SPELLINGS: dict[str, Callable[[str], str]] = {
     "": str,
     ":url": lambda secret: quote(os.fsencode(secret), safe=""),
@@ -39,17 +34,11 @@ _SPELLINGS: dict[str, Callable[[str], str]] = {
     ":shell": shlex.quote,
 }
 """By the suffix of a reference. Only earlier releases wrote a suffix, or a ``_BASE64_REFERENCE``."""
-_INNER_REFERENCE = re.compile(rf"\$<({_VARIABLE.pattern})({'|'.join(_SPELLINGS)})>", re.ASCII)
+_INNER_REFERENCE = re.compile(rf"\$<({SECRET_VARIABLE.pattern})({'|'.join(_SPELLINGS)})>", re.ASCII)
 """Stands anywhere in an argument. It differs from a shell's syntax, so the variables of a script stay the shell's."""
-_REFERENCE = re.compile(rf"{_INNER_REFERENCE.pattern}|\${_VARIABLE.pattern}", re.ASCII)
-_BASE64_REFERENCE = re.compile(rf"\$<({_VARIABLE.pattern}):base64,([\w%.~:,-]*)>", re.ASCII)
+_REFERENCE = re.compile(rf"{_INNER_REFERENCE.pattern}|\${SECRET_VARIABLE.pattern}", re.ASCII)
+_BASE64_REFERENCE = re.compile(rf"\$<({SECRET_VARIABLE.pattern}):base64,([\w%.~:,-]*)>", re.ASCII)
 """Stands for a text in Base64. It lists the parts around the secret: ``$<RAFTMON_PASSWORD:base64,root:,>``."""
-_ORDINARY_WORD = re.compile(r"[a-z]{1,10}|.{1,4}")
-_BEFORE_VALUE = r"""[:="']|(?i:%3[ad]|(?:password|secret|token):? )"""
-_LONGEST_AMBIGUOUS_BASE64 = 4
-_MATCHED_END = 24
-"""A long secret is recognized by this many characters at each end."""
-_LONGEST_ESCAPE = 20  # of a character of four bytes that is escaped twice for a URL
 
 
 def keep_secret(secret: str, variable: str) -> str:
@@ -110,12 +99,7 @@ def split_reference(value: object) -> tuple[str, str] | None:
     if not isinstance(value, str):
         return None
     before, dollar, variable = value.rpartition("$")
-    return (before, variable) if dollar and _VARIABLE.fullmatch(variable) else None
-
-
-def list_secrets() -> dict[str, str]:
-    """Return the secrets of this process by their variables."""
-    return {name: os.environ[name] for name in sorted(filter(_VARIABLE.fullmatch, os.environ))}
+    return (before, variable) if dollar and SECRET_VARIABLE.fullmatch(variable) else None
 
 
 def refer_to_secret(option: str) -> str:
@@ -168,53 +152,3 @@ def reveal_in_argument(argument: str) -> str:
         before, variable = reference
         argument = f"{before}$<{variable}>"
     return _INNER_REFERENCE.sub(reveal, _BASE64_REFERENCE.sub(_reveal_in_base64, argument))
-
-
-def redact(text: str) -> str:
-    """Return a text with a reference in place of each secret of this process, also if it is escaped or in Base64."""
-    longest_first = sorted(list_secrets().items(), key=lambda item: len(item[1]), reverse=True)
-    for variable, secret in longest_first:
-        if bare_secret := secret.strip('"'):  # the text "123" is kept with quotes, to tell it from the number
-            text = _compile_spellings(bare_secret).sub(rf"\g<before>${variable}", text)
-    return text
-
-
-@functools.lru_cache(maxsize=64)
-def _compile_spellings(secret: str) -> re.Pattern[str]:
-    """Return a pattern for a secret. Its group ``before`` is not a part of the secret."""
-    spellings = [secret]
-    # Base64 takes three bytes at a time, so a secret has three spellings. Their ends depend on the bytes around it.
-    for offset, skipped in enumerate((0, 2, 3)):
-        data = bytes(offset) + os.fsencode(secret)
-        digits = base64.b64encode(data).decode()[skipped : len(data) * 4 // 3]
-        if len(digits) > _LONGEST_AMBIGUOUS_BASE64:
-            spellings += [digits, digits.replace("+", "-").replace("/", "_")]
-    plain, *encoded = map(_match_spelling, dict.fromkeys(spellings))
-
-    if not _ORDINARY_WORD.fullmatch(secret):
-        return re.compile("(?P<before>)(?:" + "|".join([plain, *encoded]) + ")")
-    # In a sentence such as "key is not provided", a reference would garble the error, and give the secret away.
-    return re.compile("|".join([rf"""(?P<before>{_BEFORE_VALUE}){plain}(?![^\W_]|["']:)""", *encoded]))
-
-
-def _match_spelling(text: str) -> str:
-    """Return a pattern whose size does not grow with a long text. It also matches a long text that is cut off."""
-    if len(text) <= 2 * _MATCHED_END:
-        return "".join(map(_match_character, text))
-    head, tail = _match_spelling(text[:_MATCHED_END]), _match_spelling(text[-_MATCHED_END:])
-    return rf"{head}(?:(?s:.{{{len(text) - 2 * _MATCHED_END},{len(text) * _LONGEST_ESCAPE}}}?){tail}|\S*)"
-
-
-def _match_character(character: str) -> str:
-    """Return a pattern for a character as URLs, JSON, Python, HTML and shells write it."""
-    if character.isascii() and character.isalnum():  # no encoder escapes it
-        return character
-    data = os.fsencode(character)
-    percent = "".join(f"%{byte:02x}" for byte in data)
-    code = ord(character)
-    escapes = {
-        *(character, percent, percent.replace("%", "%25"), percent.replace("%", "\\x"), character.replace(" ", "+")),
-        *(f"\\{character}", json.dumps(character)[1:-1], f"\\u{code:04x}", shlex.quote(character)[1:-1] or character),
-        *(html.escape(character), f"&#{code};", f"&#x{code:x};"),
-    }
-    return f"(?i:{'|'.join(map(re.escape, sorted(escapes, key=len, reverse=True)))})"

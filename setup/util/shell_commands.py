@@ -6,8 +6,9 @@ import shlex
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
+from raftmon.setup.redaction import list_secrets
 from raftmon.setup.util.secret_rule import replace_secrets
-from raftmon.setup.util.secret_variables import list_secrets, name_program, refer_to, refer_to_secret
+from raftmon.setup.util.secret_variables import name_program, refer_to, refer_to_secret
 
 
 def format_command(*words: object) -> str:

@@ -28,14 +28,9 @@ from raftmon.driver.tools.search.engine.subject import Subject
 from raftmon.driver.tools.trials.matrix import Matrix
 from raftmon.monitor.rules.script_options import ScriptOptions, parse_rule_options
 from raftmon.setup.errors import InputError
+from raftmon.setup.redaction import _compile_spellings, list_secrets, redact
 from raftmon.setup.util.secret_rule import find_secrets
-from raftmon.setup.util.secret_variables import (
-    _compile_spellings,
-    list_secrets,
-    name_program,
-    redact,
-    reveal_in_argument,
-)
+from raftmon.setup.util.secret_variables import name_program, reveal_in_argument
 from raftmon.setup.util.shell_commands import describe_command, format_command
 
 ADAPTER = SimpleNamespace(secret_options=("user:password", "api-key"))

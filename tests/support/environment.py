@@ -10,7 +10,7 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from raftmon.setup.util.secret_variables import list_secrets
+from raftmon.setup.redaction import list_secrets
 
 FIXED = {"LANG": "C.UTF-8", "TZ": "UTC", "TERM": "xterm"}
 KEPT = (

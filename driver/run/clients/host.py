@@ -18,7 +18,6 @@ import signal
 import sys
 import threading
 import time
-import traceback
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
@@ -39,6 +38,7 @@ from raftmon.driver.workloads.registry import fit_to_system, workload
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, RaftmonError
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
 from raftmon.setup.process.limits import uncollected
+from raftmon.setup.redaction import format_traceback
 from raftmon.setup.topology import Host
 from raftmon.setup.util.background import run_in_background
 
@@ -83,7 +83,7 @@ def run_host(config: HostConfig) -> int:
         host.say(
             {
                 "event": "error",
-                "error": with_place(error) if is_in_user_code else traceback.format_exc(),
+                "error": with_place(error) if is_in_user_code else format_traceback(),
                 "users": is_in_user_code,
             }
         )

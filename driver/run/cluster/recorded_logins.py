@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from raftmon.monitor.raft.database.location import MESSAGES_FILE
-from raftmon.setup.util.secret_variables import list_secrets
+from raftmon.setup.redaction import list_secrets
 
 _RECORDINGS = ("packets.pcapng", "clients.pcapng", MESSAGES_FILE)
 _SHORTEST_LOGGED_SECRET = 8

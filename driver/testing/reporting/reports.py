@@ -29,6 +29,7 @@ from raftmon.driver.testing.outcomes import (
 from raftmon.driver.testing.reporting.session_rules import take_rule_outcomes
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.errors import FileMistake, InputError, NotFormed, RaftmonError
+from raftmon.setup.redaction import redact
 from raftmon.setup.util.shell_commands import shorten_path
 
 _SECTION = "raftmon"
@@ -116,6 +117,7 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
     # Plugins for soft assertions fail a report without an error. So does a strict xfail, before the run is judged.
     if error is None and report.failed and item.get_closest_marker("xfail") is None:
         ending, message = Ending.FAILED, str(report.longrepr)
+    message = redact(message)  # a test may quote a client's error
     run = shorten_path(item.stash[RUN_FOLDER]) if RUN_FOLDER in item.stash else ""
     notes = take_notes()
     breaks_rule = isinstance(error, RuleBroken) and uses_fixture(item, "_steering")

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, Generic
 
 from raftmon.driver.tools.trials.worker import Request, Response, Say, Worker, WorkerLost, WorkerSite, say_nothing
-from raftmon.setup.util.secret_variables import list_secrets
+from raftmon.setup.redaction import list_secrets
 
 _CHECK_HOST_S = 2.0  # interval between checks that a host still exists
 _NO_HOST_S = 300.0  # time limit for a scheduler without hosts to get one

@@ -25,9 +25,10 @@ from raftmon.driver.tools.trials.rows import RunRow
 from raftmon.driver.tools.trials.trial import Trial
 from raftmon.driver.tools.trials.trial_pool import TrialPool
 from raftmon.setup.errors import InputError
+from raftmon.setup.redaction import list_secrets
 from raftmon.setup.util.mechanisms import DEFAULT_PEERS, Peers
 from raftmon.setup.util.secret_rule import find_secrets
-from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
+from raftmon.setup.util.secret_variables import reveal_in_argument
 from raftmon.setup.util.shell_commands import find_option_values
 
 LEDGER = "ledger.sqlite"

@@ -317,3 +317,14 @@ def test_the_write_is_first_sent_through_a_restarted_node(simulation, cluster, n
     simulation.system.connect = connect_to_full_node
 
     assert check(cluster).write_error == "no space"
+
+
+@pytest.mark.parametrize("method", ["write", "read"])
+def test_a_clients_error_is_recorded_without_the_password(simulation, cluster, monkeypatch, method):
+    monkeypatch.setenv("RAFTMON_PASSWORD", "Zq81-made-up")
+    fail_calls(simulation.system, method, ConnectionError("502 for http://root:Zq81-made-up@n1"))
+
+    record = repr(check(cluster))
+
+    assert "root:$RAFTMON_PASSWORD@n1" in record
+    assert "Zq81" not in record

@@ -20,7 +20,6 @@ from __future__ import annotations
 import argparse
 import contextlib
 import sys
-import traceback
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -57,6 +56,7 @@ from raftmon.driver.tools.trials.oracle import Oracle
 from raftmon.driver.tools.trials.trial_pool import TrialPool
 from raftmon.setup.errors import EXIT_UNKNOWN, InputError, RaftmonError
 from raftmon.setup.plugins.registry import is_file
+from raftmon.setup.redaction import format_traceback
 
 STOP_GIT = 128
 """The exit status that ends ``git bisect run``: it would take 64 and 70 for *bad*."""
@@ -161,7 +161,7 @@ def _test_checkout(arguments: argparse.Namespace) -> int:
         print(f"raftmon bisect: {error}", file=sys.stderr)
         return STOP_GIT
     except Exception:
-        traceback.print_exc()
+        print(format_traceback(), end="", file=sys.stderr)
         return STOP_GIT
 
     if has_bug is None:

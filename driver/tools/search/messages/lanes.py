@@ -17,7 +17,7 @@ from raftmon.driver.tools.search.messages.records import ClusterRequest, Cluster
 from raftmon.driver.tools.trials.pool import WorkerPool
 from raftmon.driver.tools.trials.worker import Say
 from raftmon.setup.errors import RaftmonError, is_full
-from raftmon.setup.util.secret_variables import redact
+from raftmon.setup.redaction import redact
 
 _POLL_S = 1.0
 _MAX_LANES = 4096
