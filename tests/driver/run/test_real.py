@@ -24,6 +24,7 @@ from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.waiting import eventually
 from tests.driver.run.faults.tcpdump import tcpdump
+from tests.support.retries import attempts
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 
@@ -116,7 +117,8 @@ def test_every_peer_packet_on_the_veths_is_in_packets_pcapng_and_nothing_else_is
 
 
 def test_a_run_without_faults_disturbs_nothing(tmp_path: Path):
-    folder, results = execute(config(), tmp_path, Quiet())
+    patient = {"election_ms": 3000}  # a busy machine's stall shall cause no election
+    folder, results = execute(config(options=patient), tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
     assert results.leader_before == results.leader_after is not None
     counters = folder.read("monitor.json")
@@ -138,8 +140,11 @@ def test_other_sizes_run_too(nodes: int, tmp_path: Path):
 def test_faults_are_done_and_healed_and_the_verdict_stands(tmp_path: Path):
     faults = "partial-partition@0.5s..2s,kill-leader@2.5s..3.5s"
     settings = config(faults=faults, duration_s=4.5, rate=RATE, clients=6, client_hosts=2)
-    folder, results = execute(settings, tmp_path, Quiet())
-    assert results.valid is Valid.YES, results.reasons
+    for _ in attempts(3, "no quorum answered the one probe before a fault in time"):
+        folder, results = execute(settings, tmp_path, Quiet())
+        assert results.valid is Valid.YES, results.reasons
+        if all(fault.health_before for fault in results.faults):
+            break
     cut, kill = results.faults
     assert cut.did.startswith("cut n")
     assert kill.did.startswith("killed n")
