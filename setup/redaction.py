@@ -48,8 +48,20 @@ def redact(text: str) -> str:
     longest_first = sorted(list_secrets().items(), key=lambda item: len(item[1]), reverse=True)
     for variable, secret in longest_first:
         if bare_secret := secret.strip('"'):  # the text "123" is kept with quotes, to tell it from the number
-            text = _compile_spellings(bare_secret).sub(rf"\g<before>${variable}", text)
+            text = _replace_secret(text, bare_secret, variable)
     return text
+
+
+def _replace_secret(text: str, secret: str, variable: str) -> str:
+    """Replace one secret, except within a reference: errors wrap each other, and a secret may be PASSWORD."""
+    names = "|".join(sorted(list_secrets(), key=len, reverse=True))
+    references = [match.span() for match in re.finditer(rf"\$<?(?:{names})", text)]
+
+    def replace(match: re.Match[str]) -> str:
+        is_in_reference = any(start < match.start() and match.end() <= end for start, end in references)
+        return match[0] if is_in_reference else f"{match['before'] or ''}${variable}"
+
+    return _compile_spellings(secret).sub(replace, text)
 
 
 @functools.lru_cache(maxsize=64)

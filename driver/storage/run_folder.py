@@ -28,6 +28,7 @@ import orjson
 from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.setup.errors import NO_ROOM, InputError, is_full
 from raftmon.setup.process.sandbox import enter, inside, is_private, own_to_caller
+from raftmon.setup.redaction import redact
 from raftmon.setup.util.format_versions import is_run_config, run_config
 from raftmon.setup.util.json_lines import json_lines as json_lines
 from raftmon.setup.util.json_lines import json_objects as json_objects
@@ -342,8 +343,12 @@ class RunFolder:
 
     def remove_unless_named(self, error: BaseException) -> None:
         """Remove a run that was refused, unless the error sends the user to one of its files."""
-        if self.title not in str(error):
+        if not self.is_named_by(error):
             self.remove()
+
+    def is_named_by(self, error: BaseException) -> bool:
+        """Whether an error sends the user to a file of this run. A secret may happen to be a part of the title."""
+        return redact(self.title) in redact(str(error))
 
     def make_latest(self) -> None:
         """Let ``store/latest`` refer to this run, which commands then take by default."""

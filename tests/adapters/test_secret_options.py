@@ -24,6 +24,7 @@ from raftmon.driver.run.applications.commands import parse_command
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import options_of
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.tools.search.engine.subject import Subject
 from raftmon.driver.tools.trials.matrix import Matrix
 from raftmon.monitor.rules.script_options import ScriptOptions, parse_rule_options
@@ -191,6 +192,22 @@ def test_an_error_loses_a_secret_in_base64(monkeypatch, encode, user):
     before, after = redact(encode(f"{user}Zq81?>>>???pw".encode()).decode()).split("$RAFTMON_PASSWORD")
     assert len(before) <= len(user) * 4 / 3 + 1
     assert len(after.rstrip("=")) <= 1
+
+
+@pytest.mark.parametrize("secret", ["PASSWORD", "RAFTMON", "RAFTMON_PASSWORD1", "Zq81madeUP"])
+def test_a_second_redaction_changes_nothing(monkeypatch, secret):
+    monkeypatch.setenv("RAFTMON_PASSWORD", secret)
+    assert redact(redact(f"root:{secret}@n1")) == "root:$RAFTMON_PASSWORD@n1"
+
+
+def test_a_refused_run_stays_if_its_error_names_it_and_a_secret_is_in_its_title(monkeypatch, tmp_path):
+    monkeypatch.setenv("RAFTMON_PASSWORD", "my_system")
+    folder = RunFolder.create(tmp_path, "my_system-register")
+    folder.remove_unless_named(InputError(f"see {folder.path}/nodes"))
+    assert folder.path.exists()
+
+    folder.remove_unless_named(InputError("no such option"))
+    assert not folder.path.exists()
 
 
 @pytest.mark.parametrize("word", ["key", "etcd", "provided", "A1"])
