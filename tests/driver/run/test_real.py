@@ -117,8 +117,7 @@ def test_every_peer_packet_on_the_veths_is_in_packets_pcapng_and_nothing_else_is
 
 
 def test_a_run_without_faults_disturbs_nothing(tmp_path: Path):
-    patient = {"election_ms": 3000}  # a busy machine's stall shall cause no election
-    folder, results = execute(config(options=patient), tmp_path, Quiet())
+    folder, results = execute(config(), tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
     assert results.leader_before == results.leader_after is not None
     counters = folder.read("monitor.json")
