@@ -45,17 +45,18 @@ def list_secrets() -> dict[str, str]:
 
 def redact(text: str) -> str:
     """Return a text with a reference in place of each secret of this process, also if it is escaped or in Base64."""
-    longest_first = sorted(list_secrets().items(), key=lambda item: len(item[1]), reverse=True)
+    secrets = list_secrets()
+    names = "|".join(sorted(secrets, key=len, reverse=True))
+    longest_first = sorted(secrets.items(), key=lambda item: len(item[1]), reverse=True)
     for variable, secret in longest_first:
         if bare_secret := secret.strip('"'):  # the text "123" is kept with quotes, to tell it from the number
-            text = _replace_secret(text, bare_secret, variable)
+            text = _replace_secret(text, bare_secret, variable, reference_pattern=rf"\$<?(?:{names})")
     return text
 
 
-def _replace_secret(text: str, secret: str, variable: str) -> str:
+def _replace_secret(text: str, secret: str, variable: str, reference_pattern: str) -> str:
     """Replace one secret, except within a reference: errors wrap each other, and a secret may be PASSWORD."""
-    names = "|".join(sorted(list_secrets(), key=len, reverse=True))
-    references = [match.span() for match in re.finditer(rf"\$<?(?:{names})", text)]
+    references = [match.span() for match in re.finditer(reference_pattern, text)]
 
     def replace(match: re.Match[str]) -> str:
         is_in_reference = any(start < match.start() and match.end() <= end for start, end in references)
